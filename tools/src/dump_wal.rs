@@ -36,7 +36,6 @@ mod unapplied;
 mod verify;
 
 pub use args::Cli;
-pub(crate) use hidden::Tail;
 pub(crate) use json::{bytes_value, hex};
 pub(crate) use log::scan;
 pub(crate) use place::Place;

@@ -40,12 +40,14 @@ const V2_KEYS: &[u8] = b"/1";
 #[derive(Debug, Default)]
 struct KeyFilter {
     prefix: Vec<u8>,
-    /// Whether such a key was put with each lease that is not revoked yet. Others may have keys from before the search.
+    /// Whether such a key was put with each lease that is not revoked yet. Others may have keys from outside the search.
     leases: HashMap<i64, bool>,
     /// When each such v2 key expires.
     v2_expiries: HashMap<Vec<u8>, i64>,
     /// Revocations of leases whose keys are unknown.
     unknown_revocations: u64,
+    /// The index of the newest entry.
+    index: u64,
 }
 
 impl Filter {
@@ -89,6 +91,16 @@ impl Filter {
         })
     }
 
+    /// Takes the index of the next entry. The entries in a gap before it may have attached keys to any lease.
+    pub(super) fn advance_to(&mut self, index: u64) {
+        if let Some(keys) = &mut self.keys {
+            if index.saturating_sub(1) > keys.index {
+                keys.leases.retain(|_, has_keys| *has_keys);
+            }
+            keys.index = index;
+        }
+    }
+
     /// Takes the entries in order. `changes` are the keys that this one changed, if they are known.
     pub(super) fn passes(&mut self, request: &Request<'_>, changes: Option<&[Change]>) -> bool {
         let name = request.type_name();
@@ -102,8 +114,8 @@ impl Filter {
         let count = self.keys.as_ref()?.unknown_revocations;
         (count > 0).then(|| {
             format!(
-                "left out revocations of leases that are older than the searched entries ({count}); they may have \
-                 deleted matching keys, which --outcomes shows where it can"
+                "left out revocations of leases that may have keys from outside the searched entries ({count}); they \
+                 may have deleted matching keys, which --outcomes shows where it can"
             )
         })
     }
@@ -152,7 +164,9 @@ impl KeyFilter {
         if let Some(Value::Message(v2)) = tree.get("v2") {
             return self.is_affected_in_v2(v2);
         }
-        if let Some(Value::Message(grant)) = tree.get("lease_grant") {
+        if let Some(Value::Message(grant)) = tree.get("lease_grant")
+            && is_generated(tree, signed(grant, "ID"))
+        {
             self.leases.entry(signed(grant, "ID")).or_default();
         }
         if let Some(Value::Message(revoke)) = tree.get("lease_revoke") {
@@ -204,6 +218,18 @@ fn signed(message: &Tree<'_>, field: &str) -> i64 {
         Some(Value::Signed(number)) => *number,
         _ => 0,
     }
+}
+
+/// Whether the member generated this lease ID, which it does just before the request's ID. The grant of an ID that the
+/// client chose may be a failed repetition, so it does not show that the lease is new.
+fn is_generated(request: &Tree<'_>, lease: i64) -> bool {
+    let Some(Value::Message(header)) = request.get("header") else {
+        return false;
+    };
+    let Some(Value::Unsigned(id)) = header.get("ID") else {
+        return false;
+    };
+    (id.wrapping_sub(1).cast_signed() & i64::MAX) == lease
 }
 
 /// Whether the request is from a user other than root, as whom a member revokes expired leases.

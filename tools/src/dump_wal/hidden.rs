@@ -13,15 +13,15 @@ use varve_wal::{Gap, Record, RecordKind, SegmentName, SegmentSalvage};
 
 /// Committed entries after an unreadable record.
 #[derive(Debug)]
-pub(crate) struct Hidden {
-    pub(crate) description: String,
+pub(super) struct Hidden {
+    pub(super) description: String,
     /// Whether they were synced, so that a crash cannot be the cause.
-    pub(crate) is_corruption: bool,
+    pub(super) is_corruption: bool,
 }
 
 /// The end of the readable records.
 #[derive(Debug, Default)]
-pub(crate) struct Tail {
+pub(super) struct Tail {
     /// The data of the newest entry record.
     entry: Option<Bytes>,
     /// The highest snapshot index. A leader's snapshot raises the commit index without entries.
@@ -29,7 +29,7 @@ pub(crate) struct Tail {
 }
 
 impl Tail {
-    pub(crate) fn add(&mut self, record: &Record) {
+    pub(super) fn add(&mut self, record: &Record) {
         if record.kind == RecordKind::Entry {
             self.entry = Some(record.data.clone());
         } else if record.kind == RecordKind::Snapshot
@@ -40,7 +40,7 @@ impl Tail {
     }
 
     /// Searches the newest segment.
-    pub(crate) fn hidden(&self, fs: &DynFs, name: SegmentName, segment: &Path) -> Option<Hidden> {
+    pub(super) fn hidden(&self, fs: &DynFs, name: SegmentName, segment: &Path) -> Option<Hidden> {
         let entry = self.entry.clone().and_then(|data| Entry::decode(data).ok());
         let last_index = entry.map_or(name.index.saturating_sub(1), |entry| entry.index);
         let find = || {
@@ -61,19 +61,30 @@ impl Tail {
     }
 }
 
-/// If a commit index above `last_index` follows the first gap, returns the gap's offset, and whether more than one write
-/// has reached the entries after `last_index`.
-fn find_commit(mut items: SegmentSalvage, last_index: u64) -> Option<(u64, bool)> {
+/// If a commit index that covers an entry after the first gap follows that gap, returns the gap's offset, and whether a
+/// later write shows that the gap was synced. `last_index` is that of the last readable entry.
+fn find_commit(mut items: SegmentSalvage, mut last_index: u64) -> Option<(u64, bool)> {
     let Gap { bytes, .. } = items.find_map(Result::err)?;
-    let mut follows_state = false;
+    let (mut follows_state, mut has_entry, mut is_synced) = (false, false, false);
     while let Some(item) = items.next() {
-        let record = item.ok().filter(|it| it.kind == RecordKind::State);
-        let state = record.and_then(|record| HardState::decode(record.data).ok());
+        let record = item.ok();
+        let data_of = |kind: RecordKind| {
+            let found = record.as_ref().filter(|it| it.kind == kind);
+            found.map(|it| it.data.clone())
+        };
+        if let Some(entry) = data_of(RecordKind::Entry).and_then(|data| Entry::decode(data).ok()) {
+            // It replaces the readable entries from its index on.
+            last_index = last_index.min(entry.index.saturating_sub(1));
+            has_entry = true;
+        }
+        let state = data_of(RecordKind::State).and_then(|data| HardState::decode(data).ok());
+        // A hard state is the last record of its write.
         if state.is_some_and(|state| state.commit > last_index) {
-            // A hard state is the last record of its write.
-            return Some((bytes.start, follows_state || items.next().is_some()));
+            let is_corruption = is_synced || follows_state || items.next().is_some();
+            return Some((bytes.start, is_corruption));
         }
         follows_state = state.is_some();
+        is_synced |= follows_state && has_entry;
     }
     None
 }

@@ -105,6 +105,7 @@ impl<'a> Listing<'a> {
             }
             let request = Request::of(&logged.entry);
             let changes = effect.as_ref().and_then(|effect| effect.changes.as_deref());
+            self.filter.advance_to(logged.entry.index);
             if self.filter.passes(&request, changes) {
                 let status = effect.as_ref().map(|effect| effect.outcome.status());
                 let is_committed = status.is_some_and(|it| it != Status::Uncommitted);

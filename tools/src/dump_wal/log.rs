@@ -47,10 +47,10 @@ impl Run {
         }
     }
 
-    /// Begins at the first entry that is read from `place`.
-    pub(super) fn of(place: &Place) -> Self {
+    /// Begins at the first entry that is read. Later ones can overwrite entries of a purged segment.
+    pub(super) fn excerpt() -> Self {
         Self {
-            is_excerpt: !place.files.is_empty(),
+            is_excerpt: true,
             ..Self::default()
         }
     }
@@ -81,10 +81,13 @@ impl Run {
 /// Reads the segments that have the entries above `after`, or what is left of them after a purge.
 pub(crate) fn scan(place: &Place, after: u64, console: &Console<'_>) -> Result<(Log, Damage)> {
     let mut records = Steady::new(place, console, || place.open_after(after))?;
-    // The oldest segment can overwrite entries of a purged one.
-    let mut run = Run {
-        is_excerpt: after == 0 || !place.files.is_empty(),
-        ..Run::after(if place.files.is_empty() { after } else { 0 })
+    // After a purge, the WAL can start later than requested.
+    let oldest = records.segments().first().map_or(0, |(name, _)| name.index);
+    let after = if oldest > after { 0 } else { after };
+    let mut run = if after == 0 || !place.files.is_empty() {
+        Run::excerpt()
+    } else {
+        Run::after(after)
     };
     let (mut outline, mut count) = (Outline::default(), 0);
     let stop = records.by_ref().find_map(|record| {

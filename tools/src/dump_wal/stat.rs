@@ -69,7 +69,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     let end = cli.end_index.unwrap_or(u64::MAX);
     let indexes = start.after()..end;
     let mut statistics = Statistics {
-        run: Run::of(place),
+        run: Run::excerpt(),
         ..Statistics::default()
     };
     let mut records = Steady::new(place, console, || place.open_all())?;
@@ -91,6 +91,9 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         statistics.print_json(&kinds, console)?;
     } else {
         statistics.print_text(&kinds, console)?;
+    }
+    if let Some(note) = filter.omissions() {
+        console.note(&note)?;
     }
     stop.map_or(Ok(true), |stop| stop.report(console))
 }
@@ -155,6 +158,7 @@ impl Statistics {
         let keep = self.run.place(entry.index, self.entries.len())?;
         self.overridden += (self.entries.len() - keep) as u64;
         self.entries.truncate(keep);
+        filter.advance_to(entry.index);
         let request = Request::of(entry);
         let wanted = entry.index > indexes.start && entry.index < indexes.end;
         let name = (wanted && filter.passes(&request, None)).then(|| request.type_name());

@@ -36,6 +36,8 @@ struct Checker {
     newest: Option<u64>,
     /// Whether a single file is checked. It may be renamed, and may refer to entries before it.
     is_excerpt: bool,
+    /// Whether earlier segments were purged. A later leader can still overwrite their uncommitted entries.
+    is_purged: bool,
 }
 
 /// What one reading found.
@@ -95,6 +97,8 @@ fn inspect(place: &Place, console: &Console<'_>) -> Result<Verdict> {
     let mut records = Steady::new(place, console, || place.open_all())?;
     let mut verdict = Verdict::default();
     verdict.checker.is_excerpt = !place.files.is_empty();
+    let oldest = records.segments().first();
+    verdict.checker.is_purged = oldest.is_some_and(|(name, _)| name.sequence > 0);
     for record in records.by_ref() {
         let outcome = record.and_then(|record| {
             let added = verdict.checker.add(&record);
@@ -176,8 +180,9 @@ impl Checker {
         let (index, term) = (entry.index, entry.term);
         self.newest = Some(index);
         let follows_snapshot = self.snapshot.index > 0 && index == self.snapshot.index + 1;
+        let may_precede = self.is_excerpt || (self.is_purged && index > self.state.commit);
         if self.terms.is_empty()
-            || (self.is_excerpt && index < self.first)
+            || (may_precede && index < self.first)
             || (index > self.last() + 1 && follows_snapshot)
         {
             self.first = index;

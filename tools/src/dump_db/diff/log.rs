@@ -2,49 +2,37 @@
 use std::ops::RangeInclusive;
 use std::path::Path;
 
-use anyhow::{Result, anyhow};
+use anyhow::Result;
 use varve_proto::raftpb::Entry;
-use varve_state::directory::read_only::ReadOnlyFs;
-use varve_state::directory::replay::{Log, Logged, Outline, Segments};
-use varve_wal::Wal;
+use varve_state::directory::replay::{Log, Logged};
 
-use crate::dump_wal::Tail;
-
-/// A record that a running member is writing can look corrupt.
-const ATTEMPTS: usize = 3;
+use crate::console::Console;
+use crate::dump_wal::{Place, scan};
 
 /// A WAL directory or a single segment, up to the first corrupt record.
 #[derive(Debug)]
 pub(super) struct Side {
     pub(super) log: Log,
-    pub(super) corruption: Option<anyhow::Error>,
+    pub(super) is_intact: bool,
 }
 
 impl Side {
-    pub(super) fn open(path: &Path) -> Result<Self> {
-        let fs = ReadOnlyFs::real();
-        let reader = if path.is_dir() {
-            Wal::open_all_read_only(&fs, path)?
+    /// Reads the WAL as `etcd-dump-wal` does, and reports where and why it ends early.
+    pub(super) fn open(path: &Path, console: &mut Console<'_>) -> Result<Self> {
+        let place = if path.is_file() {
+            Place::find(&[path.to_owned()], None)?
         } else {
-            Wal::open_segment_read_only(&fs, path)?
+            Place::find(&[], Some(path))?
         };
-        let segments = Segments::Intact(vec![reader.clone()]);
-        let mut tail = Tail::default();
-        let (mut outline, mut corruption) = (Outline::default(), None);
-        for _ in 0..ATTEMPTS {
-            (outline, tail) = (Outline::default(), Tail::default());
-            corruption = scan(&segments, &mut outline, &mut tail).err();
-            if corruption.is_none() {
-                break;
-            }
+        for note in &place.notes {
+            console.note(note)?;
         }
-        let corruption = corruption.or_else(|| {
-            let (name, segment) = reader.segments().last()?;
-            let hidden = tail.hidden(&fs, name, segment)?;
-            hidden.is_corruption.then(|| anyhow!(hidden.description))
-        });
-        let log = Log::new(outline, segments);
-        Ok(Self { log, corruption })
+        let (log, damage) = scan(&place, 0, console)?;
+        let is_intact = damage.report(false, console)?;
+        if !is_intact {
+            console.note(&"later entries are not compared")?;
+        }
+        Ok(Self { log, is_intact })
     }
 
     pub(super) fn indexes(&self) -> Indexes {
@@ -62,22 +50,6 @@ impl Side {
             .filter(move |logged| !logged.as_ref().is_ok_and(is_replaced))
             .map(|logged| Ok(logged?.entry))
     }
-}
-
-fn scan(segments: &Segments, outline: &mut Outline, tail: &mut Tail) -> Result<()> {
-    for record in segments.records() {
-        let record = match record {
-            // A torn tail was never acknowledged.
-            Err(error) if error.is_repairable() => break,
-            record => record?,
-        };
-        tail.add(&record);
-        outline.add(&record).map_err(|cause| {
-            let (segment, offset) = (record.segment.display(), record.offset);
-            anyhow!("{segment}: invalid record at offset {offset}: {cause}")
-        })?;
-    }
-    Ok(())
 }
 
 /// Ascending ranges of Raft indexes.

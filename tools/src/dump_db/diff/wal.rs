@@ -36,12 +36,11 @@ pub(super) fn exists(dir: &Path) -> bool {
 }
 
 pub(super) fn run(paths: [&PathBuf; 2], json: bool, console: &mut Console<'_>) -> Result<Outcome> {
-    let sides = [Side::open(paths[0])?, Side::open(paths[1])?];
-    let mut is_different = false;
-    for error in sides.iter().filter_map(|side| side.corruption.as_ref()) {
-        console.complain(&format_args!("{error:#}; later entries are not compared"))?;
-        is_different = true;
-    }
+    let sides = [
+        Side::open(paths[0], console)?,
+        Side::open(paths[1], console)?,
+    ];
+    let mut is_different = sides.iter().any(|side| !side.is_intact);
     let [first, second] = sides
         .each_ref()
         .map(|side| Id(side.log.outline.metadata.cluster_id));

@@ -1,6 +1,7 @@
 use prost::Message as _;
 use varve_proto::etcdserverpb::{
     DeleteRangeRequest, InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
+    RequestHeader,
 };
 use varve_proto::raftpb::Entry;
 
@@ -38,6 +39,17 @@ fn delete(key: &str, end: &str) -> Entry {
     })
 }
 
+fn grant(id: i64, request_id: u64) -> InternalRaftRequest {
+    InternalRaftRequest {
+        header: Some(RequestHeader {
+            id: request_id,
+            ..RequestHeader::default()
+        }),
+        lease_grant: Some(LeaseGrantRequest { id, ttl: 5 }),
+        ..InternalRaftRequest::default()
+    }
+}
+
 #[test]
 fn a_key_prefix_takes_keys_and_ranges_that_touch_it() {
     let mut filter = Filter::new("Normal", &[], Some("b/")).unwrap();
@@ -69,11 +81,8 @@ fn types_choose_by_etcd_s_names_and_by_the_request_s() {
 fn a_key_prefix_follows_leases() {
     let mut filter = Filter::new("Normal", &[], Some("b/")).unwrap();
     let mut passes = |request| filter.passes(&Request::of(&entry(&request)), None);
-    for (id, key) in [(1, "a"), (2, "b/1")] {
-        assert!(!passes(InternalRaftRequest {
-            lease_grant: Some(LeaseGrantRequest { id, ttl: 5 }),
-            ..InternalRaftRequest::default()
-        }));
+    for (id, key) in [(1_i64, "a"), (2, "b/1")] {
+        assert!(!passes(grant(id, id.cast_unsigned() + 1)));
         passes(InternalRaftRequest {
             put: Some(PutRequest {
                 key: key.into(),
@@ -91,6 +100,30 @@ fn a_key_prefix_follows_leases() {
     });
     assert_eq!(shown, [false, true, false]);
     assert!(filter.omissions().unwrap().contains("(1)"));
+}
+
+#[test]
+fn a_revocation_is_counted_unless_the_search_covers_the_whole_lease() {
+    let revoke = InternalRaftRequest {
+        lease_revoke: Some(LeaseRevokeRequest { id: 7 }),
+        ..InternalRaftRequest::default()
+    };
+    for (request_id, revoke_index, is_counted) in [
+        (8, 11, false),
+        ((1 << 63) + 8, 11, false),
+        // The client chose the ID.
+        (9, 11, true),
+        // The WAL has a gap.
+        (8, 12, true),
+    ] {
+        let mut filter = Filter::new("Normal", &[], Some("b/")).unwrap();
+        for (index, request) in [(10, &grant(7, request_id)), (revoke_index, &revoke)] {
+            filter.advance_to(index);
+            assert!(!filter.passes(&Request::of(&entry(request)), None));
+        }
+        let note = filter.omissions();
+        assert_eq!(note.is_some(), is_counted, "{request_id} {revoke_index}");
+    }
 }
 
 #[test]

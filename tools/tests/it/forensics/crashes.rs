@@ -64,6 +64,26 @@ fn only_a_later_write_proves_that_a_lost_sector_is_corruption() {
 }
 
 #[test]
+fn the_write_that_commits_the_lost_entries_can_be_the_later_one() {
+    let synced = with_lost_sector(3, |wal| {
+        save(wal, 3..7, 2);
+        save(wal, 7..8, 6);
+    });
+    check(synced.path(), 1, "the WAL is corrupt");
+}
+
+#[test]
+fn a_lost_sector_does_not_hide_entries_that_overwrite_readable_ones() {
+    let synced = with_lost_sector(3, |wal| {
+        save(wal, 3..20, 2);
+        for index in 3..8 {
+            append(wal, put_entry(3, index, 1500));
+        }
+    });
+    check(synced.path(), 1, "committed entries follow");
+}
+
+#[test]
 fn the_commit_index_of_a_leaders_snapshot_hides_no_entries() {
     let torn = with_lost_sector(51, |wal| {
         let snapshot = Snapshot {
@@ -96,4 +116,52 @@ fn a_truncated_segment_does_not_hide_that_the_next_is_missing() {
     std::fs::write(&first, &bytes[..offset + 100]).unwrap();
     let Run { code, err, .. } = run_in(&member, "etcd-dump-wal", &["--key-prefix=k12", "wal"]);
     assert!(code == Some(1) && err.contains("are missing"), "{err}");
+}
+
+#[test]
+fn diff_reports_a_missing_or_zeroed_segment() {
+    for (index, is_removed, message) in [(4, true, "are missing"), (11, false, "is missing its")] {
+        let scratch = tempfile::tempdir().unwrap();
+        let mut wal = create_wal(scratch.path());
+        for index in 1..=11 {
+            append(&mut wal, put_entry(2, index, 1500));
+        }
+        wal.close().unwrap();
+        let member = scratch.path().join("member");
+        let (segment, _) = record_of(&member, index);
+        if is_removed {
+            std::fs::remove_file(segment).unwrap();
+        } else {
+            std::fs::write(segment, [0; 4096]).unwrap();
+        }
+        check(&member, 1, message);
+    }
+}
+
+#[test]
+fn a_purged_wal_may_overwrite_entries_from_before_it() {
+    let scratch = tempfile::tempdir().unwrap();
+    let mut wal = create_wal(scratch.path());
+    // The first write fills a segment.
+    save(&mut wal, 1..7, 3);
+    save(&mut wal, 7..8, 3);
+    for index in 4..=9 {
+        append(&mut wal, put_entry(3, index, 10));
+    }
+    let snapshot = Snapshot {
+        index: 9,
+        term: 3,
+        conf_state: Some(ConfState::default()),
+    };
+    wal.save_snapshot(&snapshot).unwrap();
+    wal.close().unwrap();
+    let member = scratch.path().join("member");
+    std::fs::remove_file(record_of(&member, 1).0).unwrap();
+    for mode in ["--verify", "--stat"] {
+        let Run { code, err, .. } = run_in(&member, "etcd-dump-wal", &[mode, "wal"]);
+        assert_eq!(code, Some(0), "{mode}: {err}");
+    }
+    // The start index is purged too.
+    let entries = entries_of(&member, &["--start-index=2", "wal"]);
+    assert!(entries.into_keys().eq(4..=9));
 }
