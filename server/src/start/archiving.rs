@@ -56,13 +56,7 @@ pub(crate) fn archiver(
         &config.name,
         &config.initial_cluster_token,
     );
-    let local = Local::new(
-        writer,
-        fs.clone(),
-        dir.member(),
-        dir.wal,
-        nonces[0],
-    );
+    let local = Local::new(writer, fs.clone(), dir.member(), dir.wal, nonces[0]);
     let source = tap.source(core.node(), config.max_learners, nonces[1]);
     let archiver = Archiver::new(repository, policy, local, tap.recorder, source);
     core.metrics()

@@ -120,7 +120,7 @@ impl DataDir {
         self.member().join(QUARANTINE)
     }
 
-    /// The cluster ID and the member ID that release 0.2 recorded. It is deleted once the member has started.
+    /// The cluster ID and the member ID of a member with a separate WAL.
     pub fn identity(&self) -> PathBuf {
         self.member().join(IDENTITY)
     }

@@ -121,12 +121,11 @@ impl Repair<'_> {
 
     /// Called once the member's threads run.
     pub(crate) fn started(&self, metrics: &Metrics) -> Result<(), StartError> {
-        // Varve 0.2 would trust its outdated records after a rollback.
-        for path in [self.dir.identity(), self.dir.inodes()] {
-            if self.fs.exists(&path).unwrap_or(false) {
-                drop(self.fs.remove_file(&path));
-            }
+        // Varve 0.2 would trust its outdated record after a rollback.
+        if self.fs.exists(&self.dir.inodes()).unwrap_or(false) {
+            drop(self.fs.remove_file(&self.dir.inodes()));
         }
+        self.record_identity()?;
         let mut journal = self.journal()?;
         if let Some(source) = journal.completed {
             metrics.faults().count(action(source));

@@ -289,6 +289,18 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
     let output = failed_start(&mut group, 0);
     assert!(output.contains("the database is missing"), "{output}");
     std::fs::rename(&aside, &database).unwrap();
+
+    group.seats[0].flags = flags(&old);
+    rejects_the_wal_with_any_database(&mut group);
+    let snap = database.parent().unwrap();
+    std::fs::rename(snap, &aside).unwrap();
+    for (wal, refusal) in [(&old, FOREIGN), (&new, "the database is missing")] {
+        group.seats[0].flags = flags(wal);
+        let output = failed_start(&mut group, 0);
+        assert!(output.contains(refusal), "{output}");
+    }
+    std::fs::rename(&aside, snap).unwrap();
+
     for (expected, refusal) in [("old", BEFORE_RESTORE), (VALUE, FOREIGN)] {
         group.seats[0].flags = flags(&old);
         let output = failed_start(&mut group, 0);
@@ -310,7 +322,7 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
 
     // Once the operator has started over, the receipt no longer blocks a recovery.
     group.seats[0].flags = flags(&group.dir.path().join("third-wal"));
-    std::fs::remove_dir_all(database.parent().unwrap()).unwrap();
+    std::fs::remove_dir_all(snap).unwrap();
     group.start_all();
     group.ctl(&[0], &["put", "account", "third"]);
     group.seats[0].kill();
@@ -330,7 +342,8 @@ fn rejects_the_wal_with_any_database(group: &mut Group) {
             None => std::fs::rename(&database, &aside).unwrap(),
         }
         let output = failed_start(group, 0);
-        let refusals = ["no source for the database", "the database is missing"];
+        // With a source, an unusable database would be repaired from the old cluster.
+        let refusals = [FOREIGN, "the database is missing"];
         assert!(
             refusals.iter().any(|text| output.contains(text)),
             "{output}"
@@ -371,12 +384,12 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
         assert!(output.contains(FOREIGN), "{output}");
         rejects_the_wal_with_any_database(&mut group);
 
-        // The record that Varve 0.2 kept is ignored, and removed.
+        // The fingerprint overrides an outdated record, which the start then corrects.
         let record = group.seats[0].data_dir.join("member/identity");
         std::fs::write(&record, "[1,1]").unwrap();
         group.seats[0].flags = new;
         group.restart(0);
-        assert!(!record.exists());
+        assert_ne!(std::fs::read_to_string(&record).unwrap(), "[1,1]");
         assert_eq!(value(&group, 0, "account"), VALUE);
     }
 }

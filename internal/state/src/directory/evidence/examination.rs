@@ -132,12 +132,7 @@ impl Files {
     ) -> Result<Examination, StartError> {
         let (has_wal, scan) = (self.has_wal()?, self.scan(Depth::Fingerprints)?);
         let mut applied = stored.index.unwrap_or_default();
-        let pairing = Pairing::of(
-            (&self.fs, &self.dir),
-            &scan,
-            (applied, stored.fingerprint),
-            stored.members.as_ref(),
-        )?;
+        let pairing = self.pairing(&stored, &scan)?;
         let is_approved = journal.is_approved && journal.is_about(&scan);
         let is_given_up = is_approved && matches!(pairing, Pairing::Behind(_) | Pairing::Foreign);
         if is_given_up {
@@ -151,8 +146,9 @@ impl Files {
 
         let restored_at = self.restore_snapshot()?;
         let is_fresh = is_fresh_restore(&stored, restored_at);
-        let has_stray_wal =
-            (is_fresh || applied == 0 && restored_at.is_some()) && self.stray_wal()?.is_some();
+        let receipt = self.dir.promotion_receipt();
+        let had_data = restored_at.is_some() || self.fs.exists(&receipt).unwrap_or(false);
+        let has_stray_wal = (is_fresh || applied == 0 && had_data) && self.stray_wal()?.is_some();
         let lacks_member = |members: &Cluster| {
             let wal = scan.metadata.as_ref();
             stored.has_restored_keys && wal.is_some_and(|wal| members.member(wal.node_id).is_none())

@@ -3,11 +3,12 @@ use varve_archive::Position;
 use varve_backend::Engine;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Cluster;
-use varve_vfs::DynFs;
+use varve_vfs::{DynFs, durable};
 
-use super::files::snapshot_files;
+use super::files::{Files, snapshot_files};
 use super::fingerprint::Fingerprint;
-use super::wal_scan::{Depth, FIRST_TERM, LogScan, Overlap};
+use super::stored::StoredState;
+use super::wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};
 use crate::apply::stored_cluster::Rows;
 use crate::database::consistent_index;
 use crate::directory::layout::{DataDir, unusable};
@@ -27,7 +28,7 @@ pub enum Pairing {
 
 impl Pairing {
     /// `applied` is the database's index, which is 0 if it is missing.
-    pub(super) fn of(
+    fn of(
         (fs, dir): (&DynFs, &DataDir),
         scan: &LogScan,
         (applied, fingerprint): (u64, Option<Fingerprint>),
@@ -104,18 +105,85 @@ impl Pairing {
     }
 }
 
-/// Whether the IDs that Varve 0.2 recorded instead of a fingerprint are the database's, and the WAL is another cluster's.
+impl Files {
+    /// A database that is missing or unreadable cannot contradict a WAL, so the other files decide for it.
+    pub(super) fn pairing(
+        &self,
+        stored: &StoredState,
+        scan: &LogScan,
+    ) -> Result<Pairing, StartError> {
+        // After a promotion, the stamp names the standby's last entry, and no cluster.
+        let is_identified =
+            stored.members.is_some() || stored.fingerprint.is_some_and(|f| f.cluster_id != 0);
+        if !is_identified
+            && scan.has_run
+            && (self.records_another_cluster(scan)?
+                || stored.corruption.is_some() && self.has_unlogged_restore(scan)?)
+        {
+            return Ok(Pairing::Foreign);
+        }
+        let applied = (stored.index.unwrap_or_default(), stored.fingerprint);
+        let members = stored.members.as_ref();
+        Pairing::of((&self.fs, &self.dir), scan, applied, members)
+    }
+
+    /// Records the IDs of a separate WAL in the data directory. They outlast a database that loses its fingerprint.
+    pub fn record_identity(&self) -> Result<(), StartError> {
+        let (path, recorded) = (self.dir.identity(), recorded_ids(&self.fs, &self.dir)?);
+        if self.dir.wal.starts_with(self.dir.member()) {
+            return match recorded {
+                Some(_) => self.fs.remove_file(&path).map_err(unusable(&path)),
+                None => Ok(()),
+            };
+        }
+        let wal = self.scan(Depth::Beginning)?.metadata;
+        match wal.map(|wal| [wal.cluster_id, wal.node_id]) {
+            Some(ids @ [cluster_id, member_id]) if recorded != Some(ids) => {
+                let text = format!("[{cluster_id},{member_id}]");
+                durable::write_file(&*self.fs, &path, text.as_bytes(), 0o600)
+                    .map_err(unusable(&path))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether the recorded identity, or else the unused WAL of a restore, has another cluster ID than the WAL.
+    fn records_another_cluster(&self, scan: &LogScan) -> Result<bool, StartError> {
+        let recorded = recorded_ids(&self.fs, &self.dir)?.map(|[cluster_id, _]| cluster_id);
+        // An unreadable leftover in `member/wal` is no evidence.
+        let recorded = recorded.or_else(|| Some(self.stray_wal().ok()??.metadata?.cluster_id));
+        let in_wal = scan.metadata.as_ref().map(|wal| wal.cluster_id);
+        Ok(recorded.zip(in_wal).is_some_and(|(a, b)| a != b))
+    }
+
+    /// Whether the `.snap` files include a restore's, which the WAL does not record, and lack the WAL's last snapshot.
+    fn has_unlogged_restore(&self, scan: &LogScan) -> Result<bool, StartError> {
+        let (files, last) = (snapshot_files(&self.fs, &self.dir)?, scan.last_snapshot());
+        Ok(scan.origin() != Origin::Restored
+            && files.iter().any(|file| file.term == FIRST_TERM)
+            && files.iter().all(|file| file.index != last))
+    }
+}
+
+/// The cluster ID and the member ID at the last start with a separate WAL.
+fn recorded_ids(fs: &DynFs, dir: &DataDir) -> Result<Option<[u64; 2]>, StartError> {
+    let path = dir.identity();
+    if !fs.exists(&path).map_err(unusable(&path))? {
+        return Ok(None);
+    }
+    Ok(serde_json::from_slice(&fs.read(&path).map_err(unusable(&path))?).ok())
+}
+
+/// Whether the recorded IDs are the database's, and the WAL is another cluster's.
 fn contradicts_identity(
     (fs, dir): (&DynFs, &DataDir),
     scan: &LogScan,
     members: &Cluster,
 ) -> Result<bool, StartError> {
-    let path = dir.identity();
-    if !scan.has_run || !fs.exists(&path).map_err(unusable(&path))? {
+    let Some(wal) = scan.metadata.as_ref().filter(|_| scan.has_run) else {
         return Ok(false);
-    }
-    let recorded = serde_json::from_slice::<[u64; 2]>(&fs.read(&path).map_err(unusable(&path))?);
-    let (Ok([cluster_id, member_id]), Some(wal)) = (recorded, &scan.metadata) else {
+    };
+    let Some([cluster_id, member_id]) = recorded_ids(fs, dir)? else {
         return Ok(false);
     };
     // The file is outdated if an operator has replaced the database too.

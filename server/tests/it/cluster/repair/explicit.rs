@@ -242,6 +242,12 @@ fn the_ids_that_varve_0_2_recorded_reject_another_clusters_wal() {
     assert!(output.contains(FOREIGN), "{output}");
     assert!(output.contains("data directory and WAL aside"), "{output}");
 
+    let (database, aside) = (member.join("snap/db"), group.dir.path().join("db"));
+    std::fs::rename(&database, &aside).unwrap();
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains(FOREIGN), "{output}");
+    std::fs::rename(aside, database).unwrap();
+
     // An outdated file does not reject the right WAL.
     std::fs::remove_dir_all(member.join("wal")).unwrap();
     std::fs::rename(group.dir.path().join("wal"), member.join("wal")).unwrap();
@@ -450,4 +456,28 @@ fn a_v2_backup_is_forced_at_its_old_peer_url() {
     group.seats[0].flags = vec!["--force-new-cluster".into()];
     group.restart(0);
     assert_eq!(group.ctl(&[0], &["member", "list"]).lines().count(), 1);
+}
+
+#[test]
+fn an_unreadable_database_is_not_repaired_from_another_clusters_wal() {
+    let [mut own, mut other] = ["own", "other"].map(|token| {
+        let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+        group.seats[0].flags = vec![
+            format!("--wal-dir={}", group.dir.path().join("wal").display()),
+            "--backend=btree".to_owned(),
+        ];
+        group.start_all();
+        write(&group, 1, token);
+        group
+    });
+    own.seats[0].stop();
+    other.seats[0].stop();
+    std::fs::write(
+        own.seats[0].data_dir.join("member/snap/db"),
+        [0xff; 1 << 15],
+    )
+    .unwrap();
+    own.seats[0].flags.clone_from(&other.seats[0].flags);
+    let output = failed_start(&mut own, 0);
+    assert!(output.contains(FOREIGN), "{output}");
 }
