@@ -36,7 +36,7 @@ mod unapplied;
 mod verify;
 
 pub use args::Cli;
-pub(crate) use json::{bytes_value, hex};
+pub(crate) use json::bytes_value;
 pub(crate) use log::scan;
 pub(crate) use place::Place;
 pub(crate) use replay::ReplayFlags;

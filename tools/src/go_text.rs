@@ -7,6 +7,16 @@ fn push(out: &mut String, what: impl std::fmt::Display) {
     write!(out, "{what}").expect("a String takes everything");
 }
 
+/// Two hexadecimal digits a byte.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    const DIGITS: &[u8; 16] = b"0123456789abcdef";
+    let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble)]);
+    bytes
+        .iter()
+        .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)])
+        .collect()
+}
+
 /// Bytes in quotes, three octal digits for what is not printable ASCII.
 pub(crate) fn octal_quoted(bytes: &[u8]) -> String {
     let mut out = String::with_capacity(bytes.len() + 2);

@@ -12,6 +12,9 @@ use varve_proto::raftpb::EntryType;
 use varve_rpc::{Kind, Method};
 use varve_state::EngineKind;
 use varve_state::database::{Database, EngineOptions};
+use varve_state::directory::evidence::Files;
+use varve_state::directory::layout::DataDir;
+use varve_state::directory::repair::Source;
 use varve_vfs::RealFs;
 use varve_wal::Wal;
 
@@ -56,6 +59,9 @@ fn run(mut input: &[u8]) -> Fallible<()> {
 
     let applied = state(&snap)?;
     std::fs::remove_dir_all(&snap)?;
+    // Once the WAL has a snapshot, a start alone does not replay it.
+    let files = Files::new(RealFs::shared(), DataDir::new(dir.path(), None));
+    files.carry_out(files.plan(Some(Source::Wal))?)?;
     start(dir.path())?.shutdown()?;
     assert_eq!(state(&snap)?, applied, "the replay reached another state");
     Ok(())

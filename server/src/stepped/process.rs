@@ -251,7 +251,7 @@ impl Process {
     #[doc(hidden)]
     pub fn repair(&self, fs: &DynFs) -> Result<(), StartError> {
         let files = repair(fs, &self.settings, &self.config).files;
-        files.carry_out(files.propose(None)?)
+        files.carry_out(files.plan(None)?)
     }
 
     /// What it tells its peers until it runs.

@@ -4,7 +4,7 @@ use sha2::{Digest as _, Sha256};
 use varve_vfs::File;
 
 use crate::console::Progress;
-use crate::dump_wal::hex;
+use crate::go_text::hex;
 
 /// A database's length is a multiple of this.
 const SECTOR_BYTES: u64 = 512;

@@ -6,8 +6,7 @@ use varve_backend_btree::{LeafValue, PageContent, PageDump, PageInfo, PageKind, 
 
 use super::file::DbFile;
 use crate::console::Console;
-use crate::dump_wal::hex;
-use crate::go_text::{go_quoted, printable};
+use crate::go_text::{go_quoted, hex, printable};
 
 /// Prints a line for each page.
 pub(super) fn list(file: &DbFile, console: &mut Console<'_>) -> Result<bool> {

@@ -48,7 +48,7 @@ impl StreamDecoder {
     }
 
     pub(super) fn decode(&mut self, data: &[u8]) -> Result<Answer> {
-        let mut line = super::json::hex(data);
+        let mut line = crate::go_text::hex(data);
         line.push('\n');
         self.input
             .write_all(line.as_bytes())

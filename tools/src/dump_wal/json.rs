@@ -17,6 +17,7 @@ use super::text::enum_name;
 use super::tree::{Secrets, Tree, Value};
 use super::{Place, file_name};
 use crate::console::Console;
+use crate::go_text::hex;
 use crate::id::{Id, conf_state_json};
 
 pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result<bool> {
@@ -165,14 +166,4 @@ pub(crate) fn bytes_value(bytes: &[u8]) -> Json {
         }
         _ => json!({"hex": hex(bytes)}),
     }
-}
-
-/// Two hexadecimal digits a byte.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digit = |nibble: u8| char::from(DIGITS[usize::from(nibble)]);
-    bytes
-        .iter()
-        .flat_map(|byte| [digit(byte >> 4), digit(byte & 15)])
-        .collect()
 }

@@ -11,8 +11,6 @@ use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, RealFs};
 use varve_wal::{ReadOnly, RecordKind, SegmentName, Wal};
 
-use super::steady;
-
 /// What looks like a segment but for its name.
 const EXTENSION: &str = ".wal";
 
@@ -80,7 +78,7 @@ impl Place {
                 let note = format!("WAL segments before {} are obsolete", newest.display());
                 place.notes.push(note);
             } else {
-                place.missing = Some(steady::gap(&path(before), &path(after)));
+                place.missing = Some(gap(&path(before), &path(after)));
                 let fs = ReadOnlyFs::new(RealFs::shared());
                 place.fs = fs.without_segments_from(after.sequence).shared();
             }
@@ -228,6 +226,15 @@ fn gaps(segments: &[SegmentName]) -> impl Iterator<Item = (SegmentName, SegmentN
         [a, b] if a.sequence.checked_add(1) != Some(b.sequence) => Some((*a, *b)),
         _ => None,
     })
+}
+
+/// Describes a gap in the sequence of segments.
+pub(super) fn gap(before: &Path, after: &Path) -> String {
+    format!(
+        "WAL segments are missing between {} and {}",
+        before.display(),
+        file_name(after)
+    )
 }
 
 /// The last part of a path, for output that has named the directory already.

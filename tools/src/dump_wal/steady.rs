@@ -14,7 +14,7 @@ use varve_state::directory::replay::Segments;
 use varve_wal::{ReadOnly, Record, SegmentName, Wal};
 
 use super::hidden::Tail;
-use super::place::{Place, file_name};
+use super::place::{Place, gap};
 use crate::console::{Console, Progress};
 
 /// How often the end of a log may move on before we take it as it is: somebody is writing.
@@ -289,13 +289,4 @@ fn segments(readers: &[ReadOnly]) -> Vec<(SegmentName, Box<Path>)> {
         .flat_map(ReadOnly::segments)
         .map(|(name, path)| (name, path.into()))
         .collect()
-}
-
-/// The word for a gap in the sequence of segments.
-pub(super) fn gap(before: &Path, after: &Path) -> String {
-    format!(
-        "WAL segments are missing between {} and {}",
-        before.display(),
-        file_name(after)
-    )
 }

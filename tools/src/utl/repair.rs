@@ -8,7 +8,7 @@ use varve_backend::ErrorKind;
 use varve_state::directory::evidence::Files;
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
-use varve_state::directory::repair::{Proposal, Remedy, Source};
+use varve_state::directory::repair::{Plan, Remedy, Source};
 use varve_state::{EngineKind, StartError};
 use varve_vfs::RealFs;
 
@@ -73,12 +73,9 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         Origin::Database => Source::Database,
     });
     let context = || format!("failed to repair {}", root.display());
-    let proposal = files
-        .propose(source)
-        .map_err(explain)
-        .with_context(context)?;
-    print_evidence(&proposal, console)?;
-    let plan = match &proposal.remedy {
+    let plan = files.plan(source).map_err(explain).with_context(context)?;
+    print_evidence(&plan, console)?;
+    let summary = match &plan.remedy {
         Remedy::Nothing => {
             writeln!(console.out, "Nothing to repair")?;
             return Ok(0);
@@ -99,7 +96,7 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
              Only if:  you changed the file on purpose. Any corrupt value in it will be served"
         }
     };
-    writeln!(console.out, "Plan:     {plan}")?;
+    writeln!(console.out, "Plan:     {summary}")?;
     if !args.apply {
         writeln!(
             console.out,
@@ -115,7 +112,7 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         );
     }
     files
-        .carry_out(proposal)
+        .carry_out(plan)
         .map_err(explain)
         .with_context(context)?;
     writeln!(console.out, "Done. Start the member")?;
@@ -131,8 +128,8 @@ fn member_user(wal: &Path) -> std::io::Result<u32> {
     Ok(newest.metadata()?.uid())
 }
 
-fn print_evidence(proposal: &Proposal, console: &mut Console<'_>) -> Result<()> {
-    let found = &proposal.found;
+fn print_evidence(plan: &Plan, console: &mut Console<'_>) -> Result<()> {
+    let found = &plan.found;
     let [database, wal] = found.describe();
     writeln!(console.out, "Database: {database}\nWAL:      {wal}")?;
     let members = found.members();
@@ -147,7 +144,7 @@ fn print_evidence(proposal: &Proposal, console: &mut Console<'_>) -> Result<()> 
         writeln!(console.out, "Error:    {error}")?;
     }
     writeln!(console.out, "Proof:    {}", found.proof())?;
-    if let Some(problem) = &proposal.problem {
+    if let Some(problem) = &plan.problem {
         writeln!(console.out, "Problem:  {problem}")?;
     }
     Ok(())

@@ -9,6 +9,6 @@ mod rebuild;
 mod replicated;
 
 pub use difference::difference;
-pub use explicit::{Proposal, Remedy, Source};
+pub use explicit::{Plan, Remedy, Source};
 pub use rebuild::{Base, Failure};
 pub use replicated::replicated;

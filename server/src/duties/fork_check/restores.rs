@@ -41,7 +41,7 @@ const REST_FACTOR: u32 = 10;
 const MAX_REST: Duration = Duration::from_secs(10);
 
 const ADVICE: &str = "no data has been changed. If this member was left out of a restore, remove it (etcdctl member \
-    remove), add it again (etcdctl member add), move its data directory aside, and start it with \
+    remove), add it again (etcdctl member add), move its data directory and WAL aside, and start it with \
     --initial-cluster-state=existing. If it has the data that you want, stop all members, and restore its snapshot on \
     each with a new --initial-cluster-token";
 const PEER_ADVICE: &str = "stop the member that was left out of the restore. Then restore the same snapshot on it, or \

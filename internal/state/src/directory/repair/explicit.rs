@@ -32,7 +32,7 @@ pub enum Remedy {
 }
 
 #[derive(Debug)]
-pub struct Proposal {
+pub struct Plan {
     pub found: Examination,
     pub problem: Option<String>,
     pub remedy: Remedy,
@@ -43,7 +43,7 @@ const NOT_A_DATABASE: &str = "this command replaces only a database, and needs a
 
 impl Files {
     /// Reads the whole directory and plans its repair from `source`, or else from the safest one. Changes nothing.
-    pub fn propose(&self, source: Option<Source>) -> Result<Proposal, StartError> {
+    pub fn plan(&self, source: Option<Source>) -> Result<Plan, StartError> {
         let (database, journal) = (self.database()?, Journal::read(&self.fs, &self.dir)?);
         let stored = StoredState::read(&database, true)?;
         let mut found = self.examine(database.clone(), stored, journal)?;
@@ -76,7 +76,7 @@ impl Files {
                 Some(_) => Remedy::Impossible(advice.to_owned()),
             }
         };
-        Ok(Proposal {
+        Ok(Plan {
             found,
             problem,
             remedy,
@@ -135,13 +135,13 @@ impl Files {
         Ok(objection.map_or(Remedy::From(source), Remedy::Impossible))
     }
 
-    /// Carries out a proposal. It can be interrupted at any step, and then proposed again.
+    /// Carries out a plan. It can be interrupted at any step, and then planned again.
     ///
     /// # Errors
     /// The member is running, a write fails, or the WAL's replay contradicts the database. The old files are kept.
-    pub fn carry_out(&self, proposal: Proposal) -> Result<(), StartError> {
-        let mut found = proposal.found;
-        let source = match proposal.remedy {
+    pub fn carry_out(&self, plan: Plan) -> Result<(), StartError> {
+        let mut found = plan.found;
+        let source = match plan.remedy {
             Remedy::Nothing => return Ok(()),
             Remedy::Finish if self.resume()? => return Ok(()),
             Remedy::Finish => {
@@ -163,7 +163,7 @@ impl Files {
             Source::Database => self.drop_checksums(&mut found),
             Source::Peers => self.save(&Journal {
                 pending: Some(Damage::Database),
-                cause: proposal.problem.unwrap_or_default(),
+                cause: plan.problem.unwrap_or_default(),
                 owner: Owner::of(&found.scan),
                 is_approved: true,
                 is_outvoted: false,

@@ -375,7 +375,7 @@ fn the_winner_of_a_conflict_is_the_deleted_value() {
     let all = entries(
         1,
         1,
-        &[
+        &vec![
             put("old", "purged"),
             guarded("pod", 0, Some("created")),
             guarded("pod", 3, Some("winner")),

@@ -474,7 +474,7 @@ fn an_unreadable_database_is_not_repaired_from_another_clusters_wal() {
     other.seats[0].stop();
     std::fs::write(
         own.seats[0].data_dir.join("member/snap/db"),
-        [0xff; 1 << 15],
+        vec![0xff; 1 << 15],
     )
     .unwrap();
     own.seats[0].flags.clone_from(&other.seats[0].flags);

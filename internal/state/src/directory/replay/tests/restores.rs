@@ -1,3 +1,4 @@
+//! Rolling a snapshot forward.
 use super::*;
 
 /// A disk with the WAL `logged`, and `/backup` of a member that has applied `applied`.
