@@ -132,7 +132,7 @@ fn received_database_is_installed_and_a_missing_one_is_an_error() {
     let (snap, aside) = (member.data_dir.join("member/snap"), dir.path().join("db"));
     std::fs::rename(snap.join("db"), &aside).unwrap();
     let output = member.start_refused().output;
-    assert!(output.contains("missing WAL segments"), "{output}");
+    assert!(output.contains("the database is missing"), "{output}");
 
     std::fs::rename(aside, snap.join(format!("{SNAPSHOT_INDEX:016x}.snap.db"))).unwrap();
     assert_serves(&member, &state);

@@ -395,6 +395,32 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
 }
 
 #[test]
+fn an_old_wal_with_only_the_same_member_id_is_rejected_without_a_fingerprint() {
+    let (mut group, wal) = restored_beside_its_wal(1);
+    let [old, new] = ["old-wal", "new-wal"].map(|name| group.dir.path().join(name));
+    std::fs::rename(&wal, &old).unwrap();
+    group.restart(0);
+    group.seats[0].stop();
+    let member = group.seats[0].data_dir.join("member");
+    std::fs::remove_file(member.join("snap/db.sums")).unwrap();
+    // A restore with the same token and fewer members changes only the cluster ID.
+    let recorded = std::fs::read_to_string(member.join("identity")).unwrap();
+    let (_, rest) = recorded.split_once(',').unwrap();
+    std::fs::write(member.join("identity"), format!("[1,{rest}")).unwrap();
+
+    std::fs::rename(&wal, &new).unwrap();
+    std::fs::rename(&old, &wal).unwrap();
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains(FOREIGN), "{output}");
+
+    // The record alone does not reject the right WAL.
+    std::fs::rename(&wal, &old).unwrap();
+    std::fs::rename(&new, &wal).unwrap();
+    group.restart(0);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
 fn an_old_wal_with_the_same_ids_is_rejected() {
     for (case, old_flag) in [
         ("same IDs", "--snapshot-count=15"),

@@ -113,8 +113,9 @@ impl Files {
         scan: &LogScan,
     ) -> Result<Pairing, StartError> {
         // After a promotion, the stamp names the standby's last entry, and no cluster.
-        let is_identified =
-            stored.members.is_some() || stored.fingerprint.is_some_and(|f| f.cluster_id != 0);
+        let has_members = |cluster: &Cluster| cluster.members().next().is_some();
+        let is_identified = stored.members.as_ref().is_some_and(has_members)
+            || stored.fingerprint.is_some_and(|f| f.cluster_id != 0);
         if !is_identified
             && scan.has_run
             && (self.records_another_cluster(scan)?
@@ -186,9 +187,18 @@ fn contradicts_identity(
     let Some([cluster_id, member_id]) = recorded_ids(fs, dir)? else {
         return Ok(false);
     };
+    if cluster_id == wal.cluster_id || members.member(member_id).is_none() {
+        return Ok(false);
+    }
+    // A restore with the same token and other members keeps the member ID, so only its `.snap` file confirms the record.
+    // If its WAL is still in `member/wal`, etcd may have begun this one for the restored database.
+    if member_id == wal.node_id {
+        let mut files = snapshot_files(fs, dir)?.into_iter();
+        let lacks_restore = files.any(|f| f.term == FIRST_TERM && scan.skips_snapshot(f.index));
+        return Ok(lacks_restore && !varve_raftnode::has_wal(fs, &dir.default_wal())?);
+    }
     // The file is outdated if an operator has replaced the database too.
-    let is_current = members.member(member_id).is_some() && members.member(wal.node_id).is_none();
-    Ok(is_current && cluster_id != wal.cluster_id)
+    Ok(members.member(wal.node_id).is_none())
 }
 
 /// [`Pairing::check`] with the database's own fingerprint.
