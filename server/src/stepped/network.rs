@@ -55,8 +55,17 @@ impl PeerMessage {
 pub(super) struct Outbox(Arc<Mutex<Vec<PeerMessage>>>);
 
 impl Outbox {
+    /// The messages are sorted, because tasks that wait on one channel wake in random order.
     pub(super) fn take(&self) -> Vec<PeerMessage> {
-        std::mem::take(&mut self.0.lock())
+        let mut messages = std::mem::take(&mut *self.0.lock());
+        messages.sort_by_cached_key(|message| {
+            let path = match &message.content {
+                Content::Request(request) => request.uri().path(),
+                Content::Response(_) => "",
+            };
+            (message.url.clone(), path.to_owned())
+        });
+        messages
     }
 
     fn push(&self, url: &str, content: Content, requester: Requester) {

@@ -2,12 +2,12 @@
 //!
 //! Every process asks each peer for its lineage before Raft hears that peer. Of two processes, the one that started later
 //! is therefore protected, and it never responds to the other.
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -112,7 +112,7 @@ impl RestoreCheck {
     pub(super) async fn run(&self, core: &Core, deliver: Deliver<'_>) -> StartError {
         *core.lineage.lock() = Some(self.at_start);
         let mut news = self.news.subscribe();
-        let (mut watched, mut watches) = (BTreeSet::new(), FuturesUnordered::new());
+        let mut watches = BTreeMap::new();
         let mut upkeep = std::pin::pin!(self.keep_lineage(core));
         loop {
             if let Some(error) = self.refusal(core) {
@@ -120,13 +120,19 @@ impl RestoreCheck {
             }
             let mut ids = self.screen(|screen| screen.waiting());
             ids.extend(core.other_members().iter().map(|member| member.id));
-            for id in ids.into_iter().filter(|id| watched.insert(*id)) {
-                watches.push(self.watch(core, id, deliver));
+            for id in ids {
+                let watch = || Box::pin(self.watch(core, id, deliver));
+                watches.entry(id).or_insert_with(watch);
             }
+            // A channel wakes its receivers in random order, which a simulation could not repeat.
+            let ended = poll_fn(|context| {
+                let mut polled = watches.values_mut().map(|it| it.as_mut().poll(context));
+                polled.find(Poll::is_ready).unwrap_or(Poll::Pending)
+            });
             tokio::select! {
                 biased;
-                Some(id) = watches.next() => {
-                    watched.remove(&id);
+                id = ended => {
+                    watches.remove(&id);
                 }
                 () = &mut upkeep => {}
                 _ = news.changed() => {}
