@@ -371,11 +371,12 @@ fn a_repetition_of_a_purged_request_is_not_taken_for_it() {
 }
 
 #[test]
+#[expect(clippy::large_stack_arrays, reason = "a test's stack has room")]
 fn the_winner_of_a_conflict_is_the_deleted_value() {
     let all = entries(
         1,
         1,
-        &vec![
+        &[
             put("old", "purged"),
             guarded("pod", 0, Some("created")),
             guarded("pod", 3, Some("winner")),
