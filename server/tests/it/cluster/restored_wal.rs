@@ -384,12 +384,12 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
         assert!(output.contains(FOREIGN), "{output}");
         rejects_the_wal_with_any_database(&mut group);
 
-        // The fingerprint overrides an outdated record, which the start then corrects.
+        // The fingerprint overrides an outdated record, which the start then corrects or removes.
         let record = group.seats[0].data_dir.join("member/identity");
         std::fs::write(&record, "[1,1]").unwrap();
         group.seats[0].flags = new;
         group.restart(0);
-        assert_ne!(std::fs::read_to_string(&record).unwrap(), "[1,1]");
+        assert!(!std::fs::read(&record).is_ok_and(|ids| ids == b"[1,1]"));
         assert_eq!(value(&group, 0, "account"), VALUE);
     }
 }
