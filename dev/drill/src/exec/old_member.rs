@@ -98,7 +98,10 @@ impl World {
         }
         let deadline = Instant::now() + DEADLINE;
         let serves = self.await_service(old, deadline)?;
-        let is_advised = |message: String| Advice::parse(&message).replace;
+        // etcd's initial corruption check runs first if it is enabled, and also stops the member.
+        let is_advised = |message: String| {
+            Advice::parse(&message).replace || message.contains("found data inconsistency")
+        };
         if serves || self.members[&old].is_awake() || !self.message(old).is_some_and(is_advised) {
             let text = format!("{old} was left out of a restore, and does not exit with advice");
             let history = self.members[&restored[0]].history();
