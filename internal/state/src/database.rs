@@ -280,8 +280,7 @@ impl Database {
     }
 }
 
-/// Copies a database into `new`, an engine of the given kind. Only an LSM store also gets the stamp: a custom engine has
-/// none, and a B+tree keeps it with checksums that a conversion does not write.
+/// Copies a database into `new`, an engine of the given kind. A custom engine stores no stamp.
 fn copy_with_stamp(
     snapshot: &dyn Snapshot,
     new: &dyn Engine,
@@ -289,7 +288,7 @@ fn copy_with_stamp(
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), StartError> {
     copy(snapshot, new, progress)?;
-    if let Some(stamp) = snapshot.stamp().filter(|_| kind == EngineKind::Lsm) {
+    if let Some(stamp) = snapshot.stamp().filter(|_| kind != EngineKind::Custom) {
         let mut batch = Batch::new();
         batch.set_stamp(stamp);
         new.commit(&batch)?;

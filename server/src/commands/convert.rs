@@ -11,7 +11,8 @@ use varve_state::StartError;
 use varve_state::database::Database;
 use varve_state::database::EngineOptions;
 use varve_state::database::conversion::ConversionStep;
-use varve_state::directory::layout::DataDir;
+use varve_state::directory::layout::{DB, DataDir};
+use varve_state::directory::locate::locate;
 use varve_vfs::RealFs;
 
 use crate::config::EngineKind;
@@ -51,10 +52,20 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
     }
 }
 
-/// Returns what to tell.
+/// The snapshot directory of the member that `path` is or belongs to.
+fn snap_dir(path: &Path) -> io::Result<PathBuf> {
+    let located = locate(path)?;
+    // A backup can be in a member's directory, and is not that member's database.
+    if !path.is_dir() && !path.ends_with(DB) {
+        return Err(located.unexpected("a data directory"));
+    }
+    Ok(DataDir::new(located.require_data_dir()?, None).snap)
+}
+
+/// Returns the message for the user.
 fn convert(data_dir: &Path, to: EngineKind) -> Result<String, StartError> {
     let fs = RealFs::shared();
-    let dir = DataDir::new(data_dir, None).snap;
+    let dir = snap_dir(data_dir).map_err(|error| StartError::Other(error.to_string()))?;
     let mut database = Database::find(&fs, &dir, None, EngineOptions::default())?;
     let path = database.path();
     if !path.exists() {

@@ -74,8 +74,17 @@ fn a_directory_keeps_its_engine_until_it_is_converted() {
         server.stop();
     };
     check(&member);
-    for to in ["btree", "lsm", "btree"] {
-        let done = convert(&member.data_dir, to);
+    let backup = member.data_dir.join("member/snap/backup");
+    std::fs::write(&backup, "").unwrap();
+    let error = text(&convert(&backup, "btree").stderr);
+    assert!(error.contains("not a data directory"), "{error}");
+    std::fs::remove_file(backup).unwrap();
+    for (to, path) in [
+        ("btree", "member"),
+        ("lsm", "member/snap/db"),
+        ("btree", "member/snap"),
+    ] {
+        let done = convert(&member.data_dir.join(path), to);
         assert!(done.status.success(), "{}", text(&done.stderr));
         let said = text(&done.stdout);
         assert!(

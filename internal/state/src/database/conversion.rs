@@ -9,9 +9,9 @@ use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::hash_snapshot;
 
-use super::leftovers::{remove, unusable};
-use super::{Database, copy_with_stamp};
-use crate::directory::layout::{CONVERTED_DB, DB, REPLACED_LSM};
+use super::leftovers::unusable;
+use super::{Database, copy_with_stamp, exists};
+use crate::directory::layout::{CONVERTED_DB, DB, REPLACED_LSM, checksums_of};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -65,7 +65,7 @@ impl Database {
         };
         let written = match to {
             EngineKind::Lsm | EngineKind::Custom => self.stores().write_new(fill),
-            EngineKind::Btree => self.write_file(&mut fill),
+            EngineKind::Btree => self.open_new_file().and_then(|new| fill(&new)),
         };
         let compared = written.and_then(|()| {
             observe(ConversionStep::Comparing);
@@ -114,22 +114,13 @@ impl Database {
         Ok(outcome)
     }
 
-    fn write_file(
-        &self,
-        fill: &mut dyn FnMut(&dyn Engine) -> Result<(), StartError>,
-    ) -> Result<(), StartError> {
-        let path = self.new_file();
-        remove(&self.fs, &path).map_err(|e| unusable(&path, e))?;
-        fill(&self.open_new_file()?)
-    }
-
-    /// Nothing is to lie beside it: it gets another name.
+    /// The checksum file, which holds the stamp, is its only side file.
     fn open_new_file(&self) -> Result<BtreeEngine, StartError> {
         let options = BtreeOptions {
             sidecars: false,
             ..self.options.btree.clone()
         };
-        Ok(BtreeEngine::open(
+        Ok(BtreeEngine::open_with_checksums(
             self.fs.clone(),
             self.new_file(),
             options,
@@ -145,22 +136,23 @@ impl Database {
     }
 
     fn discard_new(&self, kind: EngineKind) -> Result<(), StartError> {
-        let path = self.new_file();
         match kind {
             EngineKind::Lsm | EngineKind::Custom => self.stores().discard_new(),
-            EngineKind::Btree => remove(&self.fs, &path)
-                .map(drop)
-                .map_err(|e| unusable(&path, e)),
+            EngineKind::Btree => self.remove_converted_files().map(drop),
         }
     }
 
     /// The new file takes its place, and then the stores lose theirs: as long as they have it, they count.
     fn install_file(&self) -> Result<(), StartError> {
+        let (new, path) = (self.new_file(), self.dir.join(DB));
         let steps = [
-            (self.new_file(), self.dir.join(DB)),
+            (checksums_of(&new), checksums_of(&path)),
+            (new, path),
             (self.stores().dir, self.dir.join(REPLACED_LSM)),
         ];
-        for (from, to) in &steps {
+        // A database without buckets has had no commit, and so has no checksum file.
+        let has_checksums = exists(&self.fs, &steps[0].0)?;
+        for (from, to) in &steps[usize::from(!has_checksums)..] {
             let renamed = self.fs.rename(from, to);
             renamed
                 .and_then(|()| self.fs.sync_dir(&self.dir))

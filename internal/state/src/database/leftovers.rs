@@ -94,7 +94,16 @@ impl Database {
         if !is_empty(active)? {
             removed |= self.remove_names(&[REPLACED_LSM])?;
         }
-        Ok(self.remove_names(&[CONVERTED_DB])? || removed)
+        Ok(self.remove_converted_files()? || removed)
+    }
+
+    /// Removes the B+tree file that a conversion was writing, and its side files.
+    pub(super) fn remove_converted_files(&self) -> Result<bool, StartError> {
+        let names = self.fs.read_dir(&self.dir);
+        let names = names.map_err(|e| unusable(&self.dir, e))?;
+        let mut names: Vec<_> = names.iter().map(String::as_str).collect();
+        names.retain(|name| name.starts_with(CONVERTED_DB));
+        self.remove_names(&names)
     }
 
     /// Removes a `db` file next to the LSM database `active` if it is empty or an exact copy, and fails otherwise.

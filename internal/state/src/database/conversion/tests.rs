@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use varve_backend::Batch;
+use varve_backend::{Batch, Stamp};
 use varve_mvcc::schema;
 use varve_vfs::{CrashRule, Fault, SimFs};
 
@@ -8,6 +8,7 @@ use super::super::EngineOptions;
 use super::*;
 
 const DIR: &str = "/snap";
+const STAMP: [u8; 8] = [7; 8];
 
 fn options() -> EngineOptions {
     let mut options = EngineOptions::default();
@@ -35,6 +36,7 @@ fn disk(kind: EngineKind) -> (SimFs, u32) {
         batch.put(schema::KEY, vec![n; 17].into(), vec![n; 100].into());
         batch.put(schema::LEASE, vec![n; 8].into(), vec![n; 8].into());
     }
+    batch.set_stamp(Stamp::from_array(STAMP));
     engine.commit(&batch).unwrap();
     let hash = hash_snapshot(&*engine.snapshot().unwrap()).unwrap();
     engine.keep_hint(&mut [Ok(vec![1])].into_iter());
@@ -50,15 +52,19 @@ fn other(kind: EngineKind) -> EngineKind {
     }
 }
 
-fn names(fs: &SimFs) -> Vec<String> {
+fn assert_has_only(fs: &SimFs, kind: EngineKind, what: &str) {
     let mut names = fs.shared().read_dir(Path::new(DIR)).unwrap();
     names.sort();
-    names
+    let expected: &[&str] = match kind {
+        EngineKind::Btree => &["db", "db.sums"],
+        _ => &["lsm"],
+    };
+    assert_eq!(names, expected, "{what}");
 }
 
 #[test]
 fn a_conversion_keeps_every_pair_and_leaves_one_database() {
-    for (kind, left) in [(EngineKind::Btree, "lsm"), (EngineKind::Lsm, "db")] {
+    for kind in [EngineKind::Btree, EngineKind::Lsm] {
         let (fs, hash) = disk(kind);
         let mut copied = 0;
         let mut observe = |step| {
@@ -78,7 +84,8 @@ fn a_conversion_keeps_every_pair_and_leaves_one_database() {
         assert_eq!(hash_snapshot(&*snapshot).unwrap(), hash);
         let buckets = snapshot.buckets().unwrap();
         assert_eq!(buckets.len(), schema::ALL_BUCKETS.len(), "{buckets:?}");
-        assert_eq!(names(&fs), [left]);
+        assert_eq!(snapshot.stamp(), Some(Stamp::from_array(STAMP)));
+        assert_has_only(&fs, to, "no crash");
     }
 }
 
@@ -104,6 +111,8 @@ fn a_crash_at_any_operation_leaves_one_whole_database() {
                 let engine = found.open().unwrap_or_else(|e| panic!("{what}: {e}"));
                 let content = hash_snapshot(&*engine.snapshot().unwrap()).unwrap();
                 assert_eq!(content, hash, "{what}");
+                let stamp = engine.snapshot().unwrap().stamp();
+                assert_eq!(stamp, Some(Stamp::from_array(STAMP)), "{what}");
                 drop(engine);
                 // Asked again, it is carried out, or what it left is removed.
                 if found.kind == to {
@@ -112,7 +121,7 @@ fn a_crash_at_any_operation_leaves_one_whole_database() {
                     let again = found.convert(to, &mut |_| ());
                     assert_eq!(again.unwrap().hash, hash, "{what}");
                 }
-                assert_eq!(names(&image).len(), 1, "{what}: {:?}", names(&image));
+                assert_has_only(&image, to, &what);
             }
         }
         assert!(seen[0] > 20 && seen[1] > 0, "{seen:?}");
@@ -135,17 +144,4 @@ fn a_full_disk_keeps_the_old_database_and_its_space() {
         let engine = found.open().unwrap();
         assert_eq!(hash_snapshot(&*engine.snapshot().unwrap()).unwrap(), hash);
     }
-}
-
-#[test]
-fn lsm_copy_keeps_the_stamp() {
-    let (fs, _) = disk(EngineKind::Btree);
-    let stamp = varve_backend::Stamp::from_array([7; 8]);
-    let mut batch = Batch::new();
-    batch.set_stamp(stamp);
-    find(&fs).unwrap().open().unwrap().commit(&batch).unwrap();
-    let converted = find(&fs).unwrap().convert(EngineKind::Lsm, &mut |_| ());
-    converted.unwrap();
-    let engine = find(&fs).unwrap().open().unwrap();
-    assert_eq!(engine.snapshot().unwrap().stamp(), Some(stamp));
 }
