@@ -10,10 +10,11 @@ use varve_testkit::Signal;
 use crate::finding::Symptom;
 
 const PANIC: &str = "panicked at";
-const ABOUT_FILES: [&str; 6] = [
+const ABOUT_FILES: [&str; 7] = [
     "the database is missing or empty",
     "the database is older than",
     "does not belong to the database",
+    "nothing shows that the WAL belongs",
     "no source for the database",
     "the WAL ends before entries",
     "has a database, but no WAL",

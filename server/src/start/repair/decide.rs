@@ -45,7 +45,7 @@ pub(crate) enum Plan {
 pub(crate) enum Reason {
     /// The database is unusable, and there is no proven source or repair is off.
     Database,
-    /// The database is missing or outdated, or the WAL is another one's. A volume may only be unmounted.
+    /// The database is missing, outdated or unidentified, or the WAL is another one's. A volume may only be unmounted.
     Unpaired,
     /// The WAL is unusable, and a rejoin is off or impossible.
     Log,
@@ -79,7 +79,7 @@ pub(crate) fn decide(evidence: &Evidence) -> Plan {
         (Log::BeforeRestore, _) => Plan::Stop(Reason::RestoreBesideLog),
         (Log::Misplaced, _) => Plan::MoveLog,
         (Log::Foreign, _) => Plan::Stop(Reason::Unpaired),
-        _ if matches!(local.database, Db::Missing | Db::Behind) => Plan::Stop(Reason::Unpaired),
+        _ if local.database.is_unpaired() => Plan::Stop(Reason::Unpaired),
         _ if flags.force_new_cluster && evidence.progress.is_catching_up => {
             Plan::Stop(Reason::CatchingUp)
         }

@@ -135,7 +135,7 @@ impl Repair<'_> {
                 local.log,
                 Log::BeforeRestore | Log::Misplaced | Log::Foreign
             )
-            || matches!(local.database, Db::Missing | Db::Behind)
+            || local.database.is_unpaired()
             || local.has_no_data() && !case.flags.auto_rejoin && !case.flags.founds_cluster;
         let network = if is_irrelevant { &Offline } else { network };
         let responses = network.ask(&case.peers, case.found.commit);

@@ -139,6 +139,7 @@ fn empty_member() -> Group {
 
 const NO_SNAPSHOT: &str = "--snapshot-count=1000";
 const FOREIGN: &str = "the WAL does not belong to the database";
+const UNIDENTIFIED: &str = "nothing shows that the WAL belongs to it";
 const BEFORE_RESTORE: &str = "the WAL is from before the restore";
 
 fn assert_wal_is_no_source(group: &mut Group) {
@@ -343,7 +344,7 @@ fn rejects_the_wal_with_any_database(group: &mut Group) {
         }
         let output = failed_start(group, 0);
         // With a source, an unusable database would be repaired from the old cluster.
-        let refusals = [FOREIGN, "the database is missing"];
+        let refusals = [FOREIGN, UNIDENTIFIED, "the database is missing"];
         assert!(
             refusals.iter().any(|text| output.contains(text)),
             "{output}"
@@ -394,28 +395,86 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
     }
 }
 
+/// Restores the first seat into `dir` with the cluster's token, which keeps its member ID whatever the `members` are.
+fn restore_with_members(group: &Group, backup: &Path, members: &[usize], dir: &Path) {
+    let seat = &group.seats[0];
+    let output = std::process::Command::new(varve_testkit::program("varveutl"))
+        .args(["snapshot", "restore", "--initial-cluster-token=tkn"])
+        .arg(backup)
+        .args(["--name", &seat.name])
+        .args(["--initial-cluster", &group.initial_cluster(members)])
+        .args(["--initial-advertise-peer-urls", &seat.peer_url()])
+        .arg("--data-dir")
+        .arg(dir)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// Adds the `.snap` file of a restore with all seats to the first seat's directory.
+fn add_restore_snapshot(group: &Group, backup: &Path) {
+    let (members, dir) = (
+        Vec::from_iter(0..group.seats.len()),
+        group.dir.path().join("restored"),
+    );
+    restore_with_members(group, backup, &members, &dir);
+    let name = format!("member/snap/{:016x}-{:016x}.snap", 1, members.len());
+    std::fs::copy(dir.join(&name), group.seats[0].data_dir.join(name)).unwrap();
+}
+
 #[test]
-fn an_old_wal_with_only_the_same_member_id_is_rejected_without_a_fingerprint() {
-    let (mut group, wal) = restored_beside_its_wal(1);
-    let [old, new] = ["old-wal", "new-wal"].map(|name| group.dir.path().join(name));
+fn only_the_restores_members_tell_two_wals_with_one_member_id_apart() {
+    let mut group = Group::new(vec![crate::harness::binary(); 2]).unwrap();
+    let [wal, old, new] = ["wal", "old-wal", "new-wal"].map(|name| group.dir.path().join(name));
+    group.seats[0].flags = vec![
+        "--backend=btree".into(),
+        format!("--wal-dir={}", wal.display()),
+    ];
+    group.start_all();
+    group.ctl(&[0], &["put", "account", VALUE]);
+    let (backup, data_dir) = (save(&group), group.seats[0].data_dir.clone());
+    group.ctl(&[0], &["put", "account", "mistake"]);
+    let record = data_dir.join("member/identity");
+    let old_ids = std::fs::read(&record).unwrap();
+    for seat in 0..2 {
+        wipe(&mut group, seat);
+    }
     std::fs::rename(&wal, &old).unwrap();
+    restore_with_members(&group, &backup, &[0], &data_dir);
     group.restart(0);
     group.seats[0].stop();
-    let member = group.seats[0].data_dir.join("member");
-    std::fs::remove_file(member.join("snap/db.sums")).unwrap();
-    // A restore with the same token and fewer members changes only the cluster ID.
-    let recorded = std::fs::read_to_string(member.join("identity")).unwrap();
-    let (_, rest) = recorded.split_once(',').unwrap();
-    std::fs::write(member.join("identity"), format!("[1,{rest}")).unwrap();
+    // As after a run of etcd, there is no fingerprint.
+    std::fs::remove_file(data_dir.join("member/snap/db.sums")).unwrap();
 
     std::fs::rename(&wal, &new).unwrap();
     std::fs::rename(&old, &wal).unwrap();
     let output = failed_start(&mut group, 0);
     assert!(output.contains(FOREIGN), "{output}");
 
-    // The record alone does not reject the right WAL.
+    // If the restore was copied over the old directory, that one's record and `.snap` files are still there.
     std::fs::rename(&wal, &old).unwrap();
     std::fs::rename(&new, &wal).unwrap();
+    std::fs::write(record, old_ids).unwrap();
+    add_restore_snapshot(&group, &backup);
+    group.restart(0);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+/// A WAL that etcd began over a restored database does not record the restore either.
+#[test]
+fn an_unreadable_database_beside_an_unlogged_restore_is_repaired_on_request() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    let backup = save(&group);
+    group.seats[0].stop();
+    add_restore_snapshot(&group, &backup);
+    let database = group.seats[0].data_dir.join("member/snap/db");
+    std::fs::write(database, [0xa5; 1 << 15]).unwrap();
+    let output = failed_start(&mut group, 0);
+    assert!(
+        output.contains(UNIDENTIFIED) && !output.contains(FOREIGN),
+        "{output}"
+    );
+    assert_repair(&group, 0, &["--apply"], 0, "Done");
     group.restart(0);
     assert_eq!(value(&group, 0, "account"), VALUE);
 }

@@ -134,7 +134,7 @@ impl Files {
         let mut applied = stored.index.unwrap_or_default();
         let pairing = self.pairing(&stored, &scan)?;
         let is_approved = journal.is_approved && journal.is_about(&scan);
-        let is_given_up = is_approved && matches!(pairing, Pairing::Behind(_) | Pairing::Foreign);
+        let is_given_up = is_approved && !matches!(pairing, Pairing::Proven | Pairing::Unproven);
         if is_given_up {
             (stored, applied) = (StoredState::absent(), 0);
         }
@@ -176,6 +176,7 @@ impl Files {
         let may_be_intact = log == Log::Intact || applied == 0 && scan.needs_snap_file;
         let is_behind = may_be_intact && matches!(pairing, Pairing::Behind(_));
         let state = match stored.corruption {
+            Some(_) if pairing == Pairing::Doubtful => Db::Unidentified,
             Some(_) if self.is_edited(&database) => Db::Edited,
             Some(_) => Db::Corrupt,
             None if is_given_up => Db::Corrupt,

@@ -52,6 +52,8 @@ pub enum Db {
     Missing,
     /// It is older than the WAL's last snapshot, and nothing proves that it was applied from this WAL.
     Behind,
+    /// It is too corrupt to show its cluster, and the `.snap` files do not match the WAL.
+    Unidentified,
     Intact,
     /// It fails its checks, or an operator has confirmed that it is lost.
     Corrupt,
@@ -68,6 +70,13 @@ pub enum Restore {
     /// The member was restored and has not had a leader since.
     Fresh,
     Earlier,
+}
+
+impl Db {
+    /// Whether only an operator can tell that it should be replaced. A volume may be unmounted, or the WAL another one's.
+    pub fn is_unpaired(self) -> bool {
+        matches!(self, Self::Missing | Self::Behind | Self::Unidentified)
+    }
 }
 
 impl Local {
@@ -88,6 +97,9 @@ impl Local {
             (Log::Misplaced, ..) => "the restored WAL is in member/wal instead of --wal-dir",
             (Log::Foreign, ..) => "the WAL does not belong to the database",
             (_, Db::Missing, _) => "the database is missing or empty, but the member has had one",
+            (_, Db::Unidentified, _) => {
+                "the database is unreadable, and nothing shows that the WAL belongs to it"
+            }
             (Log::Missing, ..) => "the member has a database, but no WAL",
             (Log::Shortened, ..) => "the WAL ends before entries that the member has applied",
             (Log::Corrupt, ..) | (.., Finding::LostEntries | Finding::Replaced) => {

@@ -2,7 +2,8 @@
 use varve_archive::Position;
 use varve_backend::Engine;
 use varve_raftnode::Bootstrapped;
-use varve_raftnode::membership::Cluster;
+use varve_raftnode::membership::{self, Cluster};
+use varve_snap::Snapshotter;
 use varve_vfs::{DynFs, durable};
 
 use super::files::{Files, snapshot_files};
@@ -24,6 +25,9 @@ pub enum Pairing {
     Behind(u64),
     /// The database was applied from another log.
     Foreign,
+    /// The database is unreadable, and the `.snap` files fit a restore that replaced this WAL. They are no proof, because
+    /// etcd can begin a WAL over a restored database, and a `.snap` file can be lost.
+    Doubtful,
 }
 
 impl Pairing {
@@ -95,7 +99,7 @@ impl Pairing {
             Self::Behind(index) => format!(
                 "the database is at raft index {applied}, but the WAL continues a snapshot at {index}"
             ),
-            Self::Foreign => format!(
+            Self::Foreign | Self::Doubtful => format!(
                 "the WAL in {} does not belong to the database",
                 dir.wal.display()
             ),
@@ -116,12 +120,13 @@ impl Files {
         let has_members = |cluster: &Cluster| cluster.members().next().is_some();
         let is_identified = stored.members.as_ref().is_some_and(has_members)
             || stored.fingerprint.is_some_and(|f| f.cluster_id != 0);
-        if !is_identified
-            && scan.has_run
-            && (self.records_another_cluster(scan)?
-                || stored.corruption.is_some() && self.has_unlogged_restore(scan)?)
-        {
-            return Ok(Pairing::Foreign);
+        if !is_identified && scan.has_run {
+            if self.records_another_cluster(scan)? {
+                return Ok(Pairing::Foreign);
+            }
+            if stored.corruption.is_some() && self.has_unlogged_restore(scan)? {
+                return Ok(Pairing::Doubtful);
+            }
         }
         let applied = (stored.index.unwrap_or_default(), stored.fingerprint);
         let members = stored.members.as_ref();
@@ -175,7 +180,8 @@ fn recorded_ids(fs: &DynFs, dir: &DataDir) -> Result<Option<[u64; 2]>, StartErro
     Ok(serde_json::from_slice(&fs.read(&path).map_err(unusable(&path))?).ok())
 }
 
-/// Whether the recorded IDs are the database's, and the WAL is another cluster's.
+/// Whether the database confirms the recorded IDs and not the WAL's. The record alone proves nothing, because it stays
+/// behind if an operator replaces the other files.
 fn contradicts_identity(
     (fs, dir): (&DynFs, &DataDir),
     scan: &LogScan,
@@ -190,15 +196,19 @@ fn contradicts_identity(
     if cluster_id == wal.cluster_id || members.member(member_id).is_none() {
         return Ok(false);
     }
-    // A restore with the same token and other members keeps the member ID, so only its `.snap` file confirms the record.
-    // If its WAL is still in `member/wal`, etcd may have begun this one for the restored database.
-    if member_id == wal.node_id {
-        let mut files = snapshot_files(fs, dir)?.into_iter();
-        let lacks_restore = files.any(|f| f.term == FIRST_TERM && scan.skips_snapshot(f.index));
-        return Ok(lacks_restore && !varve_raftnode::has_wal(fs, &dir.default_wal())?);
+    if members.member(wal.node_id).is_none() {
+        return Ok(true);
     }
-    // The file is outdated if an operator has replaced the database too.
-    Ok(members.member(wal.node_id).is_none())
+    // A restore with the same token and other members keeps the member ID. Its `.snap` file has the members that the
+    // cluster ID is derived from.
+    let snapshotter = Snapshotter::new(fs.clone(), &dir.snap);
+    let restored: Vec<u64> = snapshot_files(fs, dir)?
+        .into_iter()
+        .filter(|file| file.term == FIRST_TERM)
+        .filter_map(|file| snapshotter.read(&dir.snap.join(file.to_string())).ok())
+        .map(|snapshot| membership::cluster_id(snapshot.metadata.conf_state.voters))
+        .collect();
+    Ok(restored.contains(&cluster_id) && !restored.contains(&wal.cluster_id))
 }
 
 /// [`Pairing::check`] with the database's own fingerprint.

@@ -117,12 +117,6 @@ impl LogScan {
         committed.max().unwrap_or_default()
     }
 
-    /// Whether it has a snapshot record below this index, but none at it.
-    pub(super) fn skips_snapshot(&self, index: u64) -> bool {
-        self.snapshots.first().is_some_and(|first| *first < index)
-            && !self.snapshots.contains(&index)
-    }
-
     pub fn last_index(&self) -> u64 {
         let last = self.marks.last().map_or(0, |mark| mark.index);
         last.max(self.hard_state.commit)

@@ -65,6 +65,7 @@ fn members() -> Vec<(Flags, Local)> {
                 Db::Empty,
                 Db::Missing,
                 Db::Behind,
+                Db::Unidentified,
                 Db::Intact,
                 Db::Corrupt,
                 Db::Edited,
@@ -125,7 +126,8 @@ fn local_verdict(e: &Evidence, plan: Plan) -> Option<bool> {
     match (local.log, local.database) {
         (Log::Misplaced, _) => Some(plan == Plan::MoveLog),
         // The right volume may yet be mounted, so nothing is written.
-        (Log::BeforeRestore | Log::Foreign, _) | (_, Db::Missing | Db::Behind) => Some(is_stop),
+        (Log::BeforeRestore | Log::Foreign, _)
+        | (_, Db::Missing | Db::Behind | Db::Unidentified) => Some(is_stop),
         _ if is_unfinished || e.flags.force_new_cluster && e.progress.is_catching_up => {
             Some(is_stop)
         }
