@@ -34,6 +34,8 @@ pub mod repair_members;
 mod seeded;
 #[doc(hidden)]
 pub mod stored_log;
+#[doc(hidden)]
+pub mod stored_release;
 
 pub use auth_config::{AuthConfig, JwtConfig, TokenKind};
 pub use compat_version::CompatVersion;

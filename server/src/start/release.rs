@@ -3,23 +3,18 @@
 //! Called by the start-up code once the data directory is open, before anything is written to it. A member
 //! goes on as what its directory is of, and one that joins becomes what its cluster agreed on: a cluster that
 //! was not told to be raised can always go back to the etcd that it came from.
-use varve_backend::Bucket;
 use varve_mvcc::schema;
-use varve_raftnode::membership::{stored_version, to_json};
+use varve_raftnode::membership::to_json;
 use varve_state::StartError;
 use varve_state::apply::compat::{Minor, minor};
-use varve_state::apply::{has_v2_keys_after, highest_version_after};
+use varve_state::apply::has_v2_keys_after;
+use varve_state::stored_release::{StoredRelease, UNDECIDED, WITHOUT_TERM, release_for};
 use varve_vfs::durable;
 
-use super::bootstrap::{Opened, consistent_index, v2_store};
+use super::bootstrap::{Opened, v2_store};
 use crate::config::{CompatVersion, Config};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
-
-/// What a cluster is at whose members have not all answered yet.
-const UNDECIDED: Minor = (3, 0);
-/// The last release that recorded no term beside the index.
-const WITHOUT_TERM: Minor = (3, 4);
 
 /// The version of the cluster that this member joined.
 enum Joined {
@@ -35,7 +30,7 @@ pub(super) fn settle(
     opened: &Opened,
     ask: &dyn Fn() -> Option<Minor>,
 ) -> Result<(), StartError> {
-    let stored = of_directory(opened)?;
+    let stored = StoredRelease::read(&*opened.engine)?.version(&opened.boot)?;
     let found = match joined_version(config, opened, ask)? {
         Joined::Irrelevant => stored,
         Joined::At(version) => stored.max(Some(version)),
@@ -71,14 +66,6 @@ pub(super) fn settle(
         );
     }
     Ok(())
-}
-
-/// The release that stands in for what a cluster is at: the newest that is not newer, else the oldest there is.
-fn release_for(found: Minor) -> CompatVersion {
-    let mut newest_first = CompatVersion::ALL.into_iter().rev();
-    newest_first
-        .find(|release| minor(release.cluster_version()) <= Some(found))
-        .unwrap_or(CompatVersion::V34)
 }
 
 /// Selects the newest release that can run on this directory, because an older one may be unable to apply the log.
@@ -165,36 +152,4 @@ pub(super) async fn ask_peers(
         minor(&versions.cluster).filter(|version| *version > UNDECIDED)
     }))
     .await
-}
-
-/// The highest version among the applied state and the WAL entries that the database lacks, which the member must be able
-/// to apply. `None` for a new directory, or if the cluster version is undecided.
-fn of_directory(opened: &Opened) -> Result<Option<Minor>, StartError> {
-    let logged = highest_version_after(&opened.boot, consistent_index(&*opened.engine)?);
-    Ok(of_applied_state(opened)?.max(logged.filter(|v| *v > UNDECIDED)))
-}
-
-/// The storage version or the cluster version that the database or the Raft snapshot records.
-fn of_applied_state(opened: &Opened) -> Result<Option<Minor>, StartError> {
-    let snapshot = opened.engine.snapshot()?;
-    let recorded = |bucket: Bucket, key: &str| {
-        let text = snapshot.get(bucket, key.as_bytes())?;
-        Ok::<_, StartError>(text.and_then(|t| minor(&String::from_utf8_lossy(&t))))
-    };
-    let storage = recorded(schema::META, schema::META_STORAGE_VERSION)?;
-    let agreed = recorded(schema::CLUSTER, "clusterVersion")?.filter(|v| *v > UNDECIDED);
-    // `etcdutl migrate` lowers only the storage version.
-    if let Some(newest) = storage.max(agreed) {
-        return Ok(Some(newest));
-    }
-    // etcd 3.4 keeps the version in `.snap` and the log only.
-    let v2 = v2_store(&opened.boot)?;
-    let agreed = stored_version(&v2).as_deref().and_then(minor);
-    if let Some(agreed) = agreed.filter(|v| *v > UNDECIDED) {
-        return Ok(Some(agreed));
-    }
-    let has_term = snapshot
-        .get(schema::META, schema::META_TERM.as_bytes())?
-        .is_some();
-    Ok((consistent_index(&*opened.engine)? > 0 && !has_term).then_some(WITHOUT_TERM))
 }

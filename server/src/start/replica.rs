@@ -9,28 +9,25 @@ use parking_lot::RwLock;
 use varve_backend::{Backend, BackendOptions};
 use varve_mvcc::{Store, StoreOptions, schema};
 use varve_proto::raftpb::EntryType;
+use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_raftnode::{Bootstrapped, Fatal};
 use varve_state::Seeded;
 use varve_state::StartError;
-use varve_state::apply::compat::{check_cluster_version, may_serve_v2};
 use varve_state::apply::conf_change::{Verdicts, promoted};
-use varve_state::apply::downgrade::Downgrade;
 use varve_state::apply::reconcile::Membership;
 use varve_state::apply::stored_cluster::Rows;
 use varve_state::apply::stored_versions::Storage;
 use varve_state::apply::v2_store::{V2View, WallClock, has_user_data};
 use varve_state::apply::waiters::Waiters;
-use varve_state::apply::{
-    Alarms, Applier, ApplierParts, ClusterView, LocalOptions, has_v2_keys_after,
-};
+use varve_state::apply::{Alarms, Applier, ApplierParts, ClusterView, LocalOptions};
 use varve_state::auth::AuthStore;
 use varve_state::database::Database;
 use varve_state::directory::layout::DataDir;
 use varve_state::stored_log::membership_records;
+use varve_state::stored_release::{StoredRelease, check_v2_keys};
 use varve_v2store::Store as V2Store;
 
-use crate::config::{CompatVersion, Config, EngineKind};
+use crate::config::{Config, EngineKind};
 use crate::duties::unlisted_voters::UnlistedVoters;
 use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
@@ -85,6 +82,7 @@ impl Stored {
         } = opened;
         let mut durable_index = consistent_index(&*engine)?;
         let is_ahead_of_wal = boot.lacks_entry(durable_index, applied_term(&*engine)?);
+        let release = StoredRelease::read(&*engine)?;
         let store = Store::open(Backend::open(engine, backend)?, options)?;
         varve_state::database::init_auth_revision(&store)?;
         if database.kind == EngineKind::Btree && durable_index > 0 {
@@ -144,8 +142,10 @@ impl Stored {
         let unlisted_voters = UnlistedVoters::new(unlisted_voters, &database.fs, &dir.wal);
         let membership = records.into_membership(&conf_state);
         boot.set_configuration(durable_index, conf_state);
-        check_version(config, &store, &membership.cluster)?;
-        check_v2_keys(config, &boot, &membership.cluster)?;
+        release.check(config.compat, &membership.cluster)?;
+        if !config.skip_v2_check {
+            check_v2_keys(config.compat, &boot, &membership.cluster)?;
+        }
         // Last, because it appends to the WAL.
         if is_forced {
             force_new_cluster(&mut boot, config)?;
@@ -240,44 +240,6 @@ pub(crate) fn assemble(
         v2,
         pins,
     })
-}
-
-/// Rejects an upgrade to 3.6 that would lose v2 keys. Once the cluster is upgraded, no member can serve or delete them.
-fn check_v2_keys(
-    config: &Config,
-    boot: &Bootstrapped,
-    cluster: &Cluster,
-) -> Result<(), StartError> {
-    if config.compat.has_v2_api()
-        || config.skip_v2_check
-        || !may_serve_v2(cluster.version())
-        || !has_v2_keys_after(v2_store(boot)?, boot)
-    {
-        return Ok(());
-    }
-    Err(StartError::Other(format!(
-        "the data directory contains v2 API keys, which etcd {} does not support and this member would lose: \
-         start it with --compat-version 3.5, and add --enable-v2 if you want to delete them. To give them up, \
-         set --v2-deprecation=write-only-skip-check",
-        config.compat
-    )))
-}
-
-fn check_version(config: &Config, store: &Store, cluster: &Cluster) -> Result<(), StartError> {
-    let view = store.backend().view();
-    let check = |compat, version: &str| {
-        let other = |e: Fatal| StartError::Other(e.to_string());
-        let downgrade = Downgrade::load(&view).map_err(other)?;
-        check_cluster_version(compat, version, &downgrade).map_err(|e| other(e.into()))
-    };
-    if let Some(version) = cluster.version() {
-        check(config.compat, version)?;
-    } else if let Some(version) = view.get(schema::CLUSTER, b"clusterVersion")? {
-        // Otherwise only the replay would detect an unsupported release, and preflight does not replay.
-        let [.., newest] = CompatVersion::ALL;
-        check(newest, &String::from_utf8_lossy(&version))?;
-    }
-    Ok(())
 }
 
 /// A member that knows of its own removal does not come back.

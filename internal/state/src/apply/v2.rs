@@ -80,20 +80,22 @@ pub fn has_v2_keys_after(mut v2: Store, log: &Bootstrapped) -> bool {
     has_user_data(&v2)
 }
 
-/// The highest cluster version that the entries after `applied` set, as a v2 or a v3 request.
+/// The highest cluster version that the entries after `applied` set.
 pub fn highest_version_after(log: &Bootstrapped, applied: u64) -> Option<Minor> {
-    let version = |entry: &Entry| {
-        if let Some(request) = request_in(entry) {
-            let is_version = OwnWrite::of(&request) == Some(OwnWrite::Version);
-            return minor(request.value.to_str().filter(|_| is_version)?);
-        }
-        match entry::v3(normal_data(entry)?).ok()?.request {
-            entry::Request::Other(request) => minor(&request.cluster_version_set?.ver),
-            _ => None,
-        }
-    };
-    let entries = log.entries_where(|entry| entry.index > applied && version(entry).is_some());
-    entries.iter().filter_map(version).max()
+    let entries = log.entries_where(|entry| entry.index > applied && version_in(entry).is_some());
+    entries.iter().filter_map(version_in).max()
+}
+
+/// The cluster version that `entry` sets, as a v2 or a v3 request.
+pub(crate) fn version_in(entry: &Entry) -> Option<Minor> {
+    if let Some(request) = request_in(entry) {
+        let is_version = OwnWrite::of(&request) == Some(OwnWrite::Version);
+        return minor(request.value.to_str().filter(|_| is_version)?);
+    }
+    match entry::v3(normal_data(entry)?).ok()?.request {
+        entry::Request::Other(request) => minor(&request.cluster_version_set?.ver),
+        _ => None,
+    }
 }
 
 /// The v2 request that `entry` holds, if any.

@@ -1,9 +1,10 @@
 //! What is stored stays: over stops, kills and snapshots, and from etcd 3.4.
 use std::collections::BTreeSet;
+use std::process::Command;
 
 use super::http::keys;
 use super::member;
-use crate::cluster::group::wait_for;
+use crate::cluster::group::{Group, wait_for};
 use crate::golden;
 use crate::harness::{is_varve, scratch};
 
@@ -93,6 +94,47 @@ fn the_upgrade_check_can_be_skipped() {
     .map(str::to_owned)
     .to_vec();
     member.start().stop();
+}
+
+#[test]
+fn verify_rejects_the_v2_keys_that_a_start_rejects() {
+    crate::harness::require_varve();
+    let mut group = Group::new(vec![crate::harness::binary()]).unwrap();
+    group.flags = vec!["--enable-v2".into(), "--compat-version=3.5".into()];
+    group.start_all();
+    group.wait_version("3.5");
+    let at = group.seats[0].address;
+    assert_eq!(keys(at, "PUT", "/key", "value=1").0, 201);
+    group.seats[0].stop();
+    let data_dir = group.seats[0].data_dir.clone();
+    let verify = || {
+        let mut command = Command::new(varve_testkit::program("varveutl"));
+        let output = command.args(["verify", "--data-dir"]).arg(&data_dir);
+        output.output().unwrap()
+    };
+    assert!(verify().status.success());
+
+    // The upgrade is in the WAL, but the database is from before it.
+    let (snap, copy) = (data_dir.join("member/snap"), group.dir.path().join("snap"));
+    let copied = Command::new("cp").arg("-a").args([&snap, &copy]).status();
+    assert!(copied.unwrap().success());
+    group.flags = vec![
+        "--compat-version=3.6".into(),
+        "--v2-deprecation=write-only-skip-check".into(),
+    ];
+    group.restart(0);
+    group.wait_version("3.6");
+    group.seats[0].stop();
+    std::fs::remove_dir_all(&snap).unwrap();
+    std::fs::rename(copy, snap).unwrap();
+
+    let report = String::from_utf8(verify().stderr).unwrap();
+    group.flags.pop();
+    group.start(0, &[0], "new");
+    group.seats[0].wait_end();
+    for output in [report, group.seats[0].output()] {
+        assert!(output.contains("contains v2 API keys"), "{output}");
+    }
 }
 
 /// `v2store-3.4.23` has a key of every kind.

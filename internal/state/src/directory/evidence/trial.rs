@@ -1,19 +1,24 @@
-//! Opens the files as a start would, without changing them. This finds the failures that no flag can avoid.
+//! Opens the files as a start would, without changing them. This finds the failures of a start with default flags.
 use std::sync::Arc;
 
 use varve_backend::{Engine, MemoryEngine};
-use varve_mvcc::schema;
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::Entry;
+use varve_raftnode::Bootstrapped;
+use varve_vfs::DynFs;
+use varve_wal::{RecordKind, Wal};
 
 use super::examination::Examination;
 use super::files::Files;
 use super::wal_scan::follow;
-use crate::apply::compat::check_cluster_version;
-use crate::apply::downgrade::Downgrade;
+use crate::apply::compat::may_serve_v2;
 use crate::apply::stored_cluster::Rows;
-use crate::compat_version::CompatVersion;
+use crate::apply::v2::version_in;
 use crate::database::{Database, consistent_index};
+use crate::directory::layout::DataDir;
 use crate::error::StartError;
-use crate::stored_log::{membership_records, open_wal_outline, v2_store};
+use crate::stored_log::{membership_records, open_wal, open_wal_outline, v2_store};
+use crate::stored_release::{StoredRelease, check_v2_keys, release_for};
 
 impl Files {
     /// Call this if `found` has no [problem](super::Local::problem).
@@ -46,22 +51,27 @@ impl Files {
         let applied = consistent_index(engine)?.max(boot.snapshot_index);
         database.check_unused_file(&*own, applied.max(boot.last_index()))?;
 
-        let snapshot = engine.snapshot()?;
-        let mut rows = Rows::of_snapshot(&*snapshot)?;
+        let mut rows = Rows::of_snapshot(&*engine.snapshot()?)?;
         (rows.cluster.cluster_id, rows.cluster.local_id) = (boot.cluster_id, boot.node_id);
-        if let Some(version) = rows.cluster.version() {
-            let other = |error: &dyn std::fmt::Display| StartError::Other(error.to_string());
-            let downgrade = snapshot.get(schema::CLUSTER, b"downgrade")?;
-            let downgrade = downgrade.map_or(Ok(Downgrade::default()), |json| {
-                serde_json::from_slice(&json)
-            });
-            let [.., newest] = CompatVersion::ALL;
-            check_cluster_version(newest, version, &downgrade.map_err(|error| other(&error))?)
-                .map_err(|error| other(&error))?;
-        }
         let records = membership_records((fs, dir), &boot, rows, &v2_store(&boot)?, applied)?;
         let chosen = records.resolve().ok_or_else(|| records.mismatch())?;
         let members = records.into_membership(&chosen).cluster;
+
+        let release = StoredRelease::read(engine)?;
+        let default_release = |boot: &Bootstrapped| {
+            let version = release.version(boot);
+            version.map(|version| version.map(release_for).unwrap_or_default())
+        };
+        let compat = default_release(&boot)?;
+        release.check(compat, &members)?;
+        // The outline has no requests, and only an upgrade from 3.5 is worth the memory for them.
+        if may_serve_v2(members.version())
+            && (!compat.has_v2_api() || logs_upgrade((fs, dir), applied)?)
+        {
+            let boot = open_wal(fs, dir, &database, &*own, self.brief_wal_options())?;
+            check_v2_keys(default_release(&boot)?, &boot, &members)?;
+        }
+
         let members = follow(members, &found.scan.changes, applied..found.commit);
         // The removal of the last voter is rejected.
         if members.is_removed(boot.node_id) && members.voters().next().is_some() {
@@ -70,4 +80,25 @@ impl Files {
         }
         Ok(())
     }
+}
+
+/// Whether an entry after `applied` sets a cluster version that has no v2 API.
+fn logs_upgrade(
+    (fs, dir): (&DynFs, &DataDir),
+    applied: u64,
+) -> Result<bool, varve_raftnode::Error> {
+    for record in Wal::open_all_read_only(fs, &dir.wal)?.records()? {
+        let record = match record {
+            Err(error) if error.is_repairable() => break,
+            record => record?,
+        };
+        if record.kind == RecordKind::Entry
+            && let Ok(entry) = Entry::decode(record.data)
+            && entry.index > applied
+            && version_in(&entry).is_some_and(|version| !release_for(version).has_v2_api())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
