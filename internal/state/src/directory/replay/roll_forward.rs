@@ -153,7 +153,9 @@ impl RollForward<'_> {
             },
         ) = (&self.log.outline, position);
         let applied = self.database.map_or(0, |database| database.index);
-        let uncommitted = outline.reach(index) - index;
+        let committed = outline.state.commit.max(applied);
+        let (uncommitted, is_latest) =
+            (outline.reach(index) - index, self.target == Target::Latest);
         let point = format!("the last reachable point (index {index}, revision {revision})");
         let tail = format!(
             "the entries up to index {} are not known to be committed, but may have been acknowledged; \
@@ -162,9 +164,9 @@ impl RollForward<'_> {
         );
         if self.is_target(position) {
             Ok(Vec::new())
-        } else if outline.state.commit.max(applied) > index && uncommitted == 0 {
-            Err(gap_after(&self.log, index, &point))
-        } else if self.target == Target::Latest && outline.state.commit <= index {
+        } else if committed > index + uncommitted && (is_latest || uncommitted == 0) {
+            Err(gap_after(&self.log, index + uncommitted, &point))
+        } else if is_latest && committed <= index {
             Ok((uncommitted > 0).then_some(tail).into_iter().collect())
         } else {
             Err(Error::Unreachable(match uncommitted {

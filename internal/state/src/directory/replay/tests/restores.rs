@@ -16,6 +16,15 @@ fn roll(
     target: Target,
     allows_unproven: bool,
 ) -> Result<RolledForward, Error> {
+    roll_with(fs, (log, None), target, allows_unproven)
+}
+
+fn roll_with(
+    fs: &SimFs,
+    (log, database): (Log, Option<&Stored>),
+    target: Target,
+    allows_unproven: bool,
+) -> Result<RolledForward, Error> {
     let fs = fs.shared();
     let cluster = InitialCluster::parse("a=http://10.0.0.1:2380,b=http://10.0.0.2:2380");
     let identity = Identity::new("a", &cluster.unwrap(), "token").unwrap();
@@ -23,7 +32,7 @@ fn roll(
     place.check_is_empty(&fs)?;
     let roll = RollForward {
         log,
-        database: None,
+        database,
         scratch: &Scratch::new(fs.clone(), "/tmp".as_ref()),
         target,
         allows_unproven,
@@ -144,6 +153,23 @@ fn a_gap_is_rejected() {
             .contains("lacks entries 15 to 17")
     );
     restore(&disk.fs, Target::Index(14)).unwrap();
+}
+
+#[test]
+fn a_wal_that_ends_before_the_members_database_is_incomplete() {
+    let all = puts(2, 1..=20);
+    for commit in [14, 15] {
+        let mut disk = disk(&all[..10], &all[5..14]);
+        disk.save(&all[14..15], commit);
+        let database = disk.database(Role::Member, &all);
+        let inputs = || (read_log(&disk.fs), Some(&database));
+        let error = roll_with(&disk.fs, inputs(), Target::Latest, false).unwrap_err();
+        let error = error.to_string();
+        assert!(error.contains("lacks the entries from 16"), "{error}");
+        assert!(error.contains(&format!("(index {commit},")), "{error}");
+        roll_with(&disk.fs, inputs(), Target::Index(14), false).unwrap();
+        assert_eq!(restored_hash(&disk.fs), hash_after(&all[..14]));
+    }
 }
 
 #[test]
