@@ -1,5 +1,5 @@
 //! Which entries are shown.
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Result, bail};
 use varve_state::directory::replay::Change;
@@ -42,10 +42,14 @@ struct KeyFilter {
     prefix: Vec<u8>,
     /// Whether such a key was put with each lease that is not revoked yet. Others may have keys from outside the search.
     leases: HashMap<i64, bool>,
-    /// When each such v2 key expires.
-    v2_expiries: HashMap<Vec<u8>, i64>,
+    /// When such v2 keys may expire. A later request replaces no time, because it may have failed.
+    v2_expiries: BTreeSet<i64>,
     /// Revocations of leases whose keys are unknown.
     unknown_revocations: u64,
+    /// v2 SYNC requests that may have expired keys from outside the search.
+    unknown_syncs: u64,
+    /// Whether an entry before the newest was not searched.
+    has_gap: bool,
     /// The index of the newest entry.
     index: u64,
 }
@@ -91,11 +95,13 @@ impl Filter {
         })
     }
 
-    /// Takes the index of the next entry. The entries in a gap before it may have attached keys to any lease.
+    /// Takes the index of the next entry. The entries in a gap before it may have attached keys to any lease, or
+    /// written v2 keys with a TTL.
     pub(super) fn advance_to(&mut self, index: u64) {
         if let Some(keys) = &mut self.keys {
             if index.saturating_sub(1) > keys.index {
                 keys.leases.retain(|_, has_keys| *has_keys);
+                keys.has_gap = true;
             }
             keys.index = index;
         }
@@ -110,12 +116,20 @@ impl Filter {
     }
 
     /// What the search for keys could not decide.
-    pub(super) fn omissions(&self) -> Option<String> {
-        let count = self.keys.as_ref()?.unknown_revocations;
-        (count > 0).then(|| {
+    pub(super) fn omissions(&self) -> impl Iterator<Item = String> {
+        let counts = self.keys.iter().flat_map(|keys| {
+            [
+                (
+                    "revocations of leases that may have",
+                    keys.unknown_revocations,
+                ),
+                ("v2 SYNC requests that may expire", keys.unknown_syncs),
+            ]
+        });
+        counts.filter(|(_, count)| *count > 0).map(|(what, count)| {
             format!(
-                "left out revocations of leases that may have keys from outside the searched entries ({count}); they \
-                 may have deleted matching keys, which --outcomes shows where it can"
+                "left out {what} keys from outside the searched entries ({count}); they may have deleted matching \
+                 keys, which --outcomes shows where it can"
             )
         })
     }
@@ -157,12 +171,12 @@ fn is_of_type(request: &Request<'_>, wanted: &str) -> bool {
 impl KeyFilter {
     fn is_affected(&mut self, request: &Request<'_>, changes: Option<&[Change]>) -> bool {
         let tree = match request {
-            Request::V2(tree) => return self.is_affected_in_v2(tree),
+            Request::V2(tree) => return self.is_affected_in_v2(tree, changes),
             Request::Internal(tree) => tree,
             _ => return false,
         };
         if let Some(Value::Message(v2)) = tree.get("v2") {
-            return self.is_affected_in_v2(v2);
+            return self.is_affected_in_v2(v2, changes);
         }
         if let Some(Value::Message(grant)) = tree.get("lease_grant")
             && is_generated(tree, signed(grant, "ID"))
@@ -191,25 +205,30 @@ impl KeyFilter {
         is_affected
     }
 
-    fn is_affected_in_v2(&mut self, request: &Tree<'_>) -> bool {
+    fn is_affected_in_v2(&mut self, request: &Tree<'_>, changes: Option<&[Change]>) -> bool {
         let (method, path) = (request.bytes("Method"), request.bytes("Path"));
         if method == b"SYNC" {
-            let (count, now) = (self.v2_expiries.len(), signed(request, "Time"));
-            self.v2_expiries.retain(|_, expiry| *expiry > now);
-            return self.v2_expiries.len() < count;
+            // Its changes are known only if it expired nothing.
+            if changes.is_some() {
+                return false;
+            }
+            let later = (self.v2_expiries).split_off(&signed(request, "Time").saturating_add(1));
+            let is_due = !std::mem::replace(&mut self.v2_expiries, later).is_empty();
+            self.unknown_syncs += u64::from(self.has_gap && !is_due);
+            return is_due;
         }
-        let key = path.strip_prefix(V2_KEYS).unwrap_or(path);
-        // A directory's deletion or expiry removes the keys in it, and a POST adds one.
-        let below = self.prefix.strip_prefix(key).filter(|_| method != b"QGET");
-        let is_parent = below.is_some_and(|rest| rest.starts_with(b"/") || key.ends_with(b"/"));
-        if !(is_parent || key.starts_with(&self.prefix) || path.starts_with(&self.prefix)) {
-            return false;
+        let touches = |key: &[u8]| {
+            // A directory's deletion or expiry removes the keys in it, and a POST adds one.
+            let below = self.prefix.strip_prefix(key).filter(|_| method != b"QGET");
+            key.starts_with(&self.prefix)
+                || below.is_some_and(|rest| rest.starts_with(b"/") || key.ends_with(b"/"))
+        };
+        let is_affected = touches(path) || path.strip_prefix(V2_KEYS).is_some_and(touches);
+        let expiry = signed(request, "Expiration");
+        if is_affected && expiry != 0 {
+            self.v2_expiries.insert(expiry);
         }
-        match signed(request, "Expiration") {
-            0 => {}
-            expiry => drop(self.v2_expiries.insert(path.to_vec(), expiry)),
-        }
-        true
+        is_affected
     }
 }
 

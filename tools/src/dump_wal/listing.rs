@@ -135,7 +135,7 @@ impl<'a> Listing<'a> {
                 [_] => format!("searched entries {text}; the WAL lacks the earlier ones"),
                 _ => format!("searched entries {text}; the WAL lacks the others"),
             })?;
-            if let Some(note) = self.filter.omissions() {
+            for note in self.filter.omissions() {
                 console.note(&note)?;
             }
         }

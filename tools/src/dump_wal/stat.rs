@@ -92,7 +92,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     } else {
         statistics.print_text(&kinds, console)?;
     }
-    if let Some(note) = filter.omissions() {
+    for note in filter.omissions() {
         console.note(&note)?;
     }
     stop.map_or(Ok(true), |stop| stop.report(console))
@@ -158,9 +158,11 @@ impl Statistics {
         let keep = self.run.place(entry.index, self.entries.len())?;
         self.overridden += (self.entries.len() - keep) as u64;
         self.entries.truncate(keep);
-        filter.advance_to(entry.index);
         let request = Request::of(entry);
         let wanted = entry.index > indexes.start && entry.index < indexes.end;
+        if wanted {
+            filter.advance_to(entry.index);
+        }
         let name = (wanted && filter.passes(&request, None)).then(|| request.type_name());
         let index = entry.index;
         self.entries.push(Counted { index, name, bytes });

@@ -99,7 +99,7 @@ fn a_key_prefix_follows_leases() {
         })
     });
     assert_eq!(shown, [false, true, false]);
-    assert!(filter.omissions().unwrap().contains("(1)"));
+    assert!(filter.omissions().next().unwrap().contains("(1)"));
 }
 
 #[test]
@@ -121,37 +121,76 @@ fn a_revocation_is_counted_unless_the_search_covers_the_whole_lease() {
             filter.advance_to(index);
             assert!(!filter.passes(&Request::of(&entry(request)), None));
         }
-        let note = filter.omissions();
+        let note = filter.omissions().next();
         assert_eq!(note.is_some(), is_counted, "{request_id} {revoke_index}");
+    }
+}
+
+/// `time` is the expiry of a write, or the cutoff of a SYNC.
+fn v2(method: &str, path: &str, time: i64) -> Entry {
+    let request = varve_v2store::Request {
+        id: 1,
+        method: method.into(),
+        path: path.into(),
+        expiration: time,
+        time,
+        ..varve_v2store::Request::default()
+    };
+    Entry {
+        data: Some(request.encode().into()),
+        ..Entry::default()
     }
 }
 
 #[test]
 fn a_key_prefix_follows_v2_directories_and_expiry() {
-    let mut filter = Filter::new("Normal", &[], Some("/dir/k")).unwrap();
-    for (method, path, time, is_shown) in [
-        ("PUT", "/1/dir/key", 20, true),
-        ("PUT", "/1/dir/other", 10, false),
-        ("SYNC", "", 15, false),
-        ("SYNC", "", 25, true),
-        ("SYNC", "", 30, false),
-        ("QGET", "", 0, false),
-        ("DELETE", "/1/di", 0, false),
-        ("DELETE", "/1/dir", 0, true),
-    ] {
-        let request = varve_v2store::Request {
-            id: 1,
-            method: method.into(),
-            path: path.into(),
-            expiration: time,
-            time,
-            ..varve_v2store::Request::default()
-        };
-        let entry = Entry {
-            data: Some(request.encode().into()),
-            ..Entry::default()
-        };
-        let passes = filter.passes(&Request::of(&entry), None);
-        assert_eq!(passes, is_shown, "{method} {path} {time}");
+    // Listings show the second form.
+    for prefix in ["/dir/k", "/1/dir/k"] {
+        let mut filter = Filter::new("Normal", &[], Some(prefix)).unwrap();
+        for (method, path, time, is_shown) in [
+            ("PUT", "/1/dir/key", 20, true),
+            ("PUT", "/1/dir/other", 10, false),
+            // It may have failed.
+            ("PUT", "/1/dir/key", 99, true),
+            ("SYNC", "", 15, false),
+            ("SYNC", "", 20, true),
+            ("SYNC", "", 30, false),
+            // Each creates another key.
+            ("POST", "/1/dir/keys", 40, true),
+            ("POST", "/1/dir/keys", 50, true),
+            ("SYNC", "", 45, true),
+            ("SYNC", "", 55, true),
+            ("QGET", "", 0, false),
+            ("DELETE", "/1/di", 0, false),
+            ("DELETE", "/1/dir", 0, true),
+        ] {
+            let passes = filter.passes(&Request::of(&v2(method, path, time)), None);
+            assert_eq!(passes, is_shown, "{prefix} {method} {path} {time}");
+        }
     }
+}
+
+#[test]
+fn a_v2_sync_is_counted_if_it_may_expire_keys_from_before_the_search() {
+    for (index, changes, is_counted) in
+        [(1, None, false), (2, None, true), (2, Some(&[][..]), false)]
+    {
+        let mut filter = Filter::new("Normal", &[], Some("/k")).unwrap();
+        filter.advance_to(index);
+        assert!(!filter.passes(&Request::of(&v2("SYNC", "", 5)), changes));
+        assert_eq!(
+            filter.omissions().count(),
+            usize::from(is_counted),
+            "{index}"
+        );
+    }
+}
+
+#[test]
+fn an_overwritten_v2_sync_does_not_hide_the_expiry() {
+    let mut filter = Filter::new("Normal", &[], Some("/k")).unwrap();
+    let mut passes = |entry, changes| filter.passes(&Request::of(&entry), changes);
+    assert!(passes(v2("PUT", "/1/k", 5), None));
+    assert!(!passes(v2("SYNC", "", 6), Some(&[])));
+    assert!(passes(v2("SYNC", "", 7), None));
 }
