@@ -2,7 +2,7 @@
 //!
 //! For files that are damaged: pages are taken as they come, what is none is passed over. Stale pages hold
 //! rows too, so a row may come twice, and rows that a compaction has deleted may come.
-use anyhow::Result;
+use anyhow::{Context as _, Result, anyhow, ensure};
 use prost::Message as _;
 use varve_backend::bbolt::{
     BUCKET_FLAG, BUCKET_LEN, ELEMENT_LEN, HEADER_LEN, LEAF, LeafElement, PageHeader,
@@ -64,23 +64,37 @@ pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<
     report_mismatches(db, console)
 }
 
-/// Reports the live pages of the `key` bucket that have a wrong checksum, and returns whether there was none.
+/// Reports the live pages of the `key` bucket that do not match their checksums, and returns whether there was none.
 fn report_mismatches(db: &DbFile, console: &mut Console<'_>) -> Result<bool> {
+    if !db.has_checksum_file() {
+        return Ok(true);
+    }
     let before = db.fingerprint();
-    let tree = BtreeSalvage::open_with_checksums(&ReadOnlyFs::real(), &db.path).ok();
-    let Some(mut tree) = tree.filter(|tree| tree.has_checksums().unwrap_or(false)) else {
-        return Ok(true);
+    let cause = match corrupt_pages(db) {
+        Ok(errors) if errors.is_empty() => return Ok(true),
+        _ if db.fingerprint() != before => anyhow!("the database changed during the read"),
+        Ok(errors) => {
+            errors.iter().try_for_each(|it| console.complain(it))?;
+            return Ok(false);
+        }
+        Err(error) => error,
     };
-    let root = tree.metas().first().map_or(0, |meta| meta.root);
-    tree.read_bucket(root, schema::KEY.as_bytes(), &mut |_| anyhow::Ok(()))?;
-    if !tree.mismatches().is_empty() && db.fingerprint() != before {
-        console.warn(&"keys and values are not verified: the database changed during the read")?;
-        return Ok(true);
-    }
-    for (error, _) in tree.mismatches() {
-        console.complain(error)?;
-    }
-    Ok(tree.mismatches().is_empty())
+    console.warn(&format_args!("the listed rows are not verified: {cause:#}"))?;
+    Ok(true)
+}
+
+/// Includes unreadable pages, which hide their children from the comparison. Fails if nothing can be compared.
+fn corrupt_pages(db: &DbFile) -> Result<Vec<varve_backend::Error>> {
+    let mut tree = BtreeSalvage::open_with_checksums(&ReadOnlyFs::real(), &db.path)?;
+    let root = tree.metas().first().context("no meta page is valid")?.root;
+    ensure!(tree.has_checksums()?, "the newest commit has no checksums");
+    let mut errors = Vec::new();
+    tree.read_bucket(root, schema::KEY.as_bytes(), &mut |pair| {
+        errors.extend(pair.err());
+        anyhow::Ok(())
+    })?;
+    errors.extend(tree.mismatches().iter().map(|(error, _)| error.clone()));
+    Ok(errors)
 }
 
 fn page_size(file: &dyn File) -> Option<u64> {

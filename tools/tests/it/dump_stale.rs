@@ -134,6 +134,29 @@ fn the_checksums_of_an_embedded_database_are_used_or_reported_as_unusable() {
 }
 
 #[test]
+fn scan_keys_reports_the_checksums_that_it_cannot_compare() {
+    const PAGE_BYTES: usize = 4096;
+    let scratch = closed_db();
+    let (dir, scan) = (scratch.path(), "etcd-dump-db scan-keys data 0");
+    let path = dir.join("data/db");
+    flip_file(&path, value_offset);
+    let flipped = fs::read(&path).unwrap();
+    let scan_without = |is_lost: &dyn Fn(usize, &[u8]) -> bool, code, message| {
+        let mut bytes = flipped.clone();
+        for (id, page) in bytes.chunks_mut(PAGE_BYTES).enumerate() {
+            if is_lost(id, page) {
+                page.fill(0);
+            }
+        }
+        fs::write(&path, bytes).unwrap();
+        assert!(check(dir, scan, code, message).contains("0000EUR"));
+    };
+    scan_without(&|id, _| id < 2, 0, "not verified: no meta page");
+    let is_root = |page: &[u8]| page.windows(4).any(|it| it == b"meta");
+    scan_without(&|_, page| is_root(page), 1, "root bucket");
+}
+
+#[test]
 fn an_embedded_database_with_a_lost_meta_page_is_not_restored() {
     let scratch = closed_db();
     let dir = scratch.path();
