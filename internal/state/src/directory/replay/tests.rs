@@ -338,7 +338,7 @@ fn matched_outcomes_equal_replayed_ones() {
         let replayed = Disk::with(&all).outcomes(None, None);
         let disk = Disk::with(&all[20..]);
         let matched = disk.outcomes(None, Some(&disk.database(Role::Member, &all)));
-        let mut known = 0;
+        let (mut proven, mut guessed) = (0, 0);
         for (found, expected) in matched.iter().zip(&replayed[20..]) {
             let what = format!("seed {seed}: {found:?} {expected:?}");
             assert!(
@@ -354,10 +354,15 @@ fn matched_outcomes_equal_replayed_ones() {
                     "{what}"
                 );
             }
-            let revision = found.revision.or(found.guess.map(|it| it.revision));
-            known += u32::from(revision == expected.revision);
+            proven += u32::from(found.revision.is_some());
+            guessed += u32::from(found.guess.map(|it| it.revision) == expected.revision);
         }
-        assert!(known > 200, "seed {seed}: {known}");
+        // Only these seeds have unconditional puts, which rule out repetitions.
+        if seed.is_multiple_of(3) {
+            assert!(proven > 250, "seed {seed}: {proven} proven");
+        } else {
+            assert!(guessed > 150, "seed {seed}: {guessed} correct guesses");
+        }
     }
 }
 
