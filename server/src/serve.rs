@@ -197,9 +197,7 @@ async fn serve(
         tasks.duties.start(duties::at_start(&core));
         // A new member has nothing to compare.
         if core.config().corruption.initial && !running.is_new {
-            corruption::initial(&core)
-                .await
-                .map_err(StartError::Other)?;
+            corruption::initial(&core).await?;
         }
         let joined = publish::join(&core).await;
         if joined.is_err() {

@@ -15,10 +15,16 @@ use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use varve_raftnode::membership::Member;
 use varve_rpc::Status;
+use varve_state::StartError;
 
 use crate::member::core::Core;
 use crate::peers::client::PeerError;
 use crate::runtime::spawn_blocking;
+
+const INCONSISTENT_ADVICE: &str = "this member or a peer has the wrong data: it is corrupt, or a restore left it out. Keep \
+    all data directories, and compare the databases (etcd-dump-db diff). Stop the wrong member, remove it (etcdctl member \
+    remove), add it again (etcdctl member add), move its data directory and WAL aside, and start it with \
+    --initial-cluster-state=existing. If that was a peer, start this member again";
 
 /// What a member is asked for, in Go's JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -102,7 +108,7 @@ type PeerHash = (u64, Option<HashAnswer>);
 ///
 /// # Errors
 /// A peer with the same compact revision has another hash.
-pub(crate) async fn initial(core: &Arc<Core>) -> Result<(), String> {
+pub(crate) async fn initial(core: &Arc<Core>) -> Result<(), StartError> {
     let own_id = format_args!("{:x}", core.member_id()).to_string();
     tracing::info!(
         local_member_id = own_id,
@@ -110,7 +116,7 @@ pub(crate) async fn initial(core: &Arc<Core>) -> Result<(), String> {
     );
     let own = hash(core, 0)
         .await
-        .map_err(|e| format!("{own_id} failed to fetch hash ({e})"))?;
+        .map_err(|e| StartError::Other(format!("{own_id} failed to fetch hash ({e})")))?;
     let mut differ = 0;
     for (id, answer) in peer_hashes(core, own.hash_revision).await {
         let Some(theirs) = answer else { continue };
@@ -131,7 +137,8 @@ pub(crate) async fn initial(core: &Arc<Core>) -> Result<(), String> {
         );
     }
     if differ > 0 {
-        return Err(format!("{own_id} found data inconsistency with peers"));
+        let reason = format!("{own_id} found data inconsistency with peers");
+        return Err(StartError::unrecovered(None, reason, INCONSISTENT_ADVICE));
     }
     tracing::info!(
         local_member_id = own_id,

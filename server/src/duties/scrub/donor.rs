@@ -1,4 +1,4 @@
-//! Whether the restart of an outvoted member would end in a repair (`docs/adr/0019-fault-tolerance.md`).
+//! Whether the restart of an outvoted member would end in a repair (`docs/adr/0023-recovery.md`).
 //!
 //! The start confirms the donor again. Without one, it would only return to the same data.
 use varve_state::directory::evidence::{Depth, Files, Journal, Origin, Overlap};
@@ -28,7 +28,7 @@ pub(super) async fn confirm(core: &Core, compared: &Comparison) -> Result<(), &'
     let origin = origin(core).await.ok_or("the files could not be read")?;
     if origin == Origin::Restored {
         return Err(
-            "this member was restored from a snapshot, and may have the only copy of its data",
+            "this member's history began with a restore, and it may have the only copy of the restored data",
         );
     }
     for donor in &donors {
@@ -42,12 +42,14 @@ pub(super) async fn confirm(core: &Core, compared: &Comparison) -> Result<(), &'
     Err("no other member's log is proven to match this member's")
 }
 
+/// The files show a restore only until they are purged. The lineage outlasts them.
 async fn origin(core: &Core) -> Option<Origin> {
+    let (lineage, _) = (*core.lineage.lock())?;
     let (fs, dir) = core.files();
     let files = Files::new(fs.clone(), dir);
     let read = move || {
         let scan = files.scan(Depth::Fingerprints).ok()?;
-        let is_restored = files.is_restored(&scan).ok()?;
+        let is_restored = lineage.is_restored || files.is_restored(&scan).ok()?;
         Some(if is_restored {
             Origin::Restored
         } else {

@@ -19,12 +19,12 @@ const FLAGS: [&str; 4] = [
     "--strict-reconfig-check=false",
 ];
 
-fn record(group: &Group, seat: usize) -> PathBuf {
+pub(super) fn record(group: &Group, seat: usize) -> PathBuf {
     group.seats[seat].data_dir.join("member/log-check")
 }
 
 /// The member's `member/log-check`, once that has a lineage.
-fn with_lineage(group: &Group, seat: usize) -> Value {
+pub(super) fn with_lineage(group: &Group, seat: usize) -> Value {
     wait_for("the lineage", || {
         let json = std::fs::read(record(group, seat)).ok()?;
         let record: Value = serde_json::from_slice(&json).ok()?;
@@ -124,6 +124,26 @@ fn an_old_leader_that_never_stopped_stops() {
     restore_quorum(&mut group, &backup);
     group.seats[2].signal(Signal::CONT);
     assert_is_refused(&mut group);
+}
+
+/// One restored member is no quorum, so only etcd's check stops the old one.
+#[test]
+fn the_initial_corruption_check_advises_an_old_member() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    group.ctl_at_last(&[0], &["put", "account", "mistake"]);
+    group.equal_hashes();
+    group.seats[2].stop();
+    restore_quorum(&mut group, &backup);
+    assert_eq!(value(&group, 0, "since"), "restore");
+    group.seats[1].kill();
+    group.seats[2].flags = vec!["--feature-gates=InitialCorruptCheck=true".into()];
+    group.start(2, &ALL, "new");
+    assert!(!group.seats[2].wait_end().success());
+    let output = group.seats[2].output();
+    let reason = "found data inconsistency with peers\"";
+    let line = output.lines().find(|line| line.contains(reason)).unwrap();
+    assert!(line.contains("a restore left it out") && line.contains("member add"));
 }
 
 /// The logs have no entry in common, and both histories began with the same backup.

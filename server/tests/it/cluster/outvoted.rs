@@ -1,5 +1,6 @@
 //! A member that differs from a quorum restarts only if it can then be repaired.
 use super::group::{Group, wait_for};
+use super::old_members::{record, with_lineage};
 use super::operator::{alter, restore, save, value, wait_logged};
 use super::repair::{VALUE, cluster};
 use crate::harness::binary;
@@ -60,6 +61,22 @@ fn a_restored_member_that_differs_from_a_quorum_keeps_running() {
     assert_alerts(&group, 2, "may have the only copy");
     assert_eq!(value(&group, 2, "account"), FORGED);
     assert_eq!(starts(&group, 2), 1);
+}
+
+/// Once the first WAL segment and the restore's `.snap` file are purged, only the lineage shows the restore.
+#[test]
+fn a_restored_member_keeps_its_data_after_its_files_are_purged() {
+    let mut group = cluster(3, &["--backend=btree"]);
+    group.seats[2].flags = vec!["--scrub-rate=0".into()];
+    forge(&mut group, 2);
+    let mut purged = with_lineage(&group, 2);
+    group.seats[2].stop();
+    purged[2]["is_restored"] = true.into();
+    std::fs::write(record(&group, 2), purged.to_string()).unwrap();
+    group.seats[2].flags.clear();
+    group.restart(2);
+    assert_alerts(&group, 2, "may have the only copy");
+    assert_eq!(value(&group, 2, "account"), FORGED);
 }
 
 #[test]
