@@ -78,7 +78,7 @@ impl ForkCheck {
         gate.set_voters(&boot.conf_state.voters);
         let recorder = Arc::new(Recorder::new(fs, dir, recorded));
         let lineage = recorded.2.filter(|_| is_stamped);
-        let restores = RestoreCheck::new(Arc::clone(&recorder), boot, lineage, is_forced);
+        let restores = RestoreCheck::new(Arc::clone(&recorder), boot, lineage, is_forced)?;
         let change = |record: &mut Record| {
             record.1 = state;
             record.set_lineage(restores.lineage_at_start());

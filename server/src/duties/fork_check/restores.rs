@@ -46,6 +46,8 @@ const ADVICE: &str = "no data has been changed. If this member was left out of a
     each with a new --initial-cluster-token";
 const PEER_ADVICE: &str = "stop the member that was left out of the restore. Then restore the same snapshot on it, or \
     replace it. Restore with a new --initial-cluster-token to prevent this";
+const UNVERIFIED_ADVICE: &str = "check that this member can dial the peer's advertised URL. If a restore left out that \
+    peer, stop it now, because it can overwrite the restored data";
 
 /// Delivers a released message to Raft.
 pub(super) type Deliver<'a> = &'a (dyn Fn(Message) + Sync);
@@ -70,28 +72,29 @@ impl RestoreCheck {
         boot: &Bootstrapped,
         recorded: Option<Lineage>,
         is_forced: bool,
-    ) -> Self {
-        let read = |depth| LogScan::read(&recorder.fs, &recorder.dir.wal, depth).ok();
-        let beginning = read(Depth::Beginning).unwrap_or_default();
+    ) -> Result<Self, varve_raftnode::Error> {
+        let read = |depth| LogScan::read(&recorder.fs, &recorder.dir.wal, depth);
+        let beginning = read(Depth::Beginning)?;
         // Without pre-vote, a restored member raises its term by campaigning alone.
         let has_run =
             beginning.has_run || beginning.restored_at.is_none() && boot.term() > FIRST_TERM;
-        let lineage = recorded.or_else(|| {
-            derive(&beginning, 0)?;
+        let lineage = if recorded.is_none() && derive(&beginning, 0).is_some() {
             derive(&read(Depth::Fingerprints)?, boot.commit_index())
-        });
+        } else {
+            recorded
+        };
         let awaits_request = lineage.is_some_and(|lineage| lineage.id.is_none());
         let lineage = lineage.unwrap_or_default();
         let members = (boot.conf_state.voters.iter()).chain(&boot.conf_state.learners);
         let former = members.copied().filter(|_| has_run).collect();
-        Self {
+        Ok(Self {
             screen: Mutex::new(Screen::new(former, lineage.is_restored || is_forced)),
             news: watch::Sender::new(()),
             recorder,
             at_start: (lineage, has_run),
             awaits_request,
             is_forced,
-        }
+        })
     }
 
     pub(super) fn lineage_at_start(&self) -> Lineage {
@@ -169,9 +172,15 @@ impl RestoreCheck {
             } else if !awaits_request {
                 drop(news.changed().await);
             } else if commit > read_at {
+                let derived = match logs::scan(&self.recorder.fs, &self.recorder.dir.wal).await {
+                    Ok(scan) => derive(&scan, commit),
+                    Err(error) => {
+                        tracing::warn!(%error, "failed to read the lineage from the WAL; retrying");
+                        sleep(core.config().election_timeout).await;
+                        continue;
+                    }
+                };
                 read_at = commit;
-                let scan = logs::scan(&self.recorder.fs, &self.recorder.dir.wal).await;
-                let derived = scan.ok().and_then(|scan| derive(&scan, commit));
                 awaits_request = derived.is_some_and(|lineage| lineage.id.is_none());
                 if let Some(lineage) = derived.filter(|_| !awaits_request) {
                     self.set_lineage(core, lineage).await;
@@ -222,7 +231,7 @@ impl RestoreCheck {
                     heard_at = Instant::now();
                     // A peer that sends Raft messages must not cost the quorum for lack of proof.
                     if since.elapsed() >= patience {
-                        self.settle(id, Relation::Unknown, deliver);
+                        self.settle(id, self.give_up(core, id), deliver);
                     }
                 } else if heard_at.elapsed() >= patience {
                     self.screen(|screen| screen.stop_waiting(id));
@@ -259,6 +268,18 @@ impl RestoreCheck {
     fn patience(&self, core: &Core) -> Duration {
         let holds_all = self.screen(|screen| screen.holds_all);
         core.config().election_timeout * PATIENCE * u32::from(holds_all)
+    }
+
+    /// The relation to a peer that is still undecided when the patience ends.
+    fn give_up(&self, core: &Core, id: u64) -> Relation {
+        if !self.patience(core).is_zero() {
+            tracing::warn!(
+                peer_id = %format_args!("{id:x}"),
+                advice = UNVERIFIED_ADVICE,
+                "failed to verify a peer's history; accepting its Raft messages"
+            );
+        }
+        Relation::Unknown
     }
 
     fn settle(&self, id: u64, relation: Relation, deliver: Deliver<'_>) {
@@ -374,7 +395,7 @@ impl RestoreCheck {
             }
             if Instant::now() >= deadline {
                 let before = self.screen(|screen| screen.relation(peer.id));
-                return before.unwrap_or(Relation::Unknown);
+                return before.unwrap_or_else(|| self.give_up(core, peer.id));
             }
             sleep(core.config().heartbeat_interval).await;
         }
@@ -431,3 +452,6 @@ async fn exchange(core: &Core, peer: &Member, checks_quorum: bool) -> Result<Exc
 fn is_bypassed() -> bool {
     RecoveryBug::OldMemberAdmitted.is_enabled() || RecoveryBug::RestoreBesideCluster.is_enabled()
 }
+
+#[cfg(test)]
+mod tests;
