@@ -1,4 +1,4 @@
-//! Tests recovery from power loss on real file systems (`docs/testing.md`).
+//! Tests recovery from power loss on real file systems (`docs/guide/src/testing.md`).
 //!
 //! `dev/powercut/run` starts this program in a virtual machine. It records the disk writes of each workload, and checks
 //! every state that replaying them produces.

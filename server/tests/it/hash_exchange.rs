@@ -1,7 +1,7 @@
 //! The same operations on a real etcd 3.5.1 and on the server under test: equal hashes at every revision.
 //!
 //! Compactions are made at revisions of puts only: a deletion exactly at a compacted revision is removed
-//! by 3.5.1 and kept by later ones (docs/differences.md).
+//! by 3.5.1 and kept by later ones (docs/guide/src/differences.md).
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! The intended differences from etcd. Each names the row of `docs/differences.md` that gives its reason.
+//! The intended differences from etcd. Each names the row of `docs/guide/src/differences.md` that gives its reason.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn every_difference_is_documented() {
-        let page = include_str!("../../../../docs/differences.md");
+        let page = include_str!("../../../../docs/guide/src/differences.md");
         for (case, _) in DIFFERENCES {
             assert!(page.contains(&format!("\n| {case} |")), "{case}");
         }

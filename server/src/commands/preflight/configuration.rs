@@ -45,7 +45,7 @@ pub(super) fn check(config: &Config, warnings: &[Warning], report: &mut Report) 
     }
 }
 
-/// Lists the entries of `docs/differences.md` that depend on this member's settings.
+/// Lists the entries of `docs/guide/src/differences.md` that depend on this member's settings.
 pub(super) fn differences(config: &Config, report: &mut Report) {
     let is_37 = config.compat >= CompatVersion::V37;
     let has_client_cert = config
