@@ -1,9 +1,9 @@
-//! The tree for those who only look: tools, and whoever keeps its own data in the store.
+//! Read-only access to the tree, for tools and for callers that keep their own data in the store.
 use crate::text::Text;
 use crate::time::Time;
 use crate::tree::{Slot, Tree};
 
-/// A key or directory in the store, with its place in the tree.
+/// A borrowed view of a key or directory in the store.
 ///
 /// ```
 /// use varve_v2store::{Expiry, Store, Time};
@@ -29,38 +29,38 @@ impl<'a> Entry<'a> {
         Self { tree, id }
     }
 
-    /// Its path, from the root of the store.
+    /// Returns the absolute path.
     pub fn path(self) -> &'a Text {
         &self.slot().path
     }
 
-    /// The value; `None` for a directory.
+    /// Returns the value, or `None` for a directory.
     pub fn value(self) -> Option<&'a Text> {
         self.slot().value()
     }
 
-    /// Whether it is a directory.
+    /// Returns whether this is a directory.
     pub fn is_dir(self) -> bool {
         self.value().is_none()
     }
 
-    /// Name and entry of each child, in the order of the names; nothing for a key.
+    /// Iterates over the children, including hidden ones, in name order. A key has none.
     pub fn children(self) -> impl Iterator<Item = (&'a Text, Self)> {
         let children = self.slot().children().into_iter().flatten();
         children.map(move |(name, id)| (name, Self::new(self.tree, *id)))
     }
 
-    /// When it expires; `None` if never.
+    /// Returns the expiration time, or `None` if there is no TTL.
     pub fn expires(self) -> Option<Time> {
         self.slot().expires()
     }
 
-    /// The store's index after its creation.
+    /// Returns the store index at which the entry was created.
     pub fn created_index(self) -> u64 {
         self.slot().created_index
     }
 
-    /// The store's index after its last change.
+    /// Returns the store index at which the entry was last modified.
     pub fn modified_index(self) -> u64 {
         self.slot().modified_index
     }

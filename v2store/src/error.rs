@@ -1,54 +1,54 @@
-//! What a client is told when a request fails, with etcd's codes.
+//! Request errors, with etcd's error codes.
 use crate::json::Writer;
 use crate::text::Text;
 
-/// Why a request failed. The number is the `errorCode` of the answer.
+/// The reason for a failed request. The discriminant is the response's `errorCode`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 #[repr(u16)]
 pub enum Code {
-    /// Nothing has this path.
+    /// The path does not exist.
     KeyNotFound = 100,
-    /// The key's value or index is not the one that the client expects.
+    /// The key's value or modified index does not match the request's condition.
     TestFailed = 101,
-    /// The path is a directory, and the request is for a key.
+    /// The operation requires a key, but the path is a directory.
     NotFile = 102,
-    /// A key stands where the path needs a directory.
+    /// A parent in the path is a key, not a directory.
     NotDir = 104,
-    /// The path is taken already.
+    /// The path already exists.
     NodeExist = 105,
-    /// `/` and the directories in it belong to the server.
+    /// The path is `/`, `/0` or `/1`, which are read-only.
     RootReadOnly = 107,
-    /// Only a recursive request deletes a directory with content.
+    /// The directory is not empty, and the delete is not recursive.
     DirNotEmpty = 108,
-    /// The user may not do this.
+    /// The user lacks permission.
     Unauthorized = 110,
-    /// `prevValue` is there and empty.
+    /// `prevValue` is present but empty.
     PrevValueRequired = 201,
     /// `ttl` is not a number.
     TtlNotANumber = 202,
     /// `prevIndex` or `waitIndex` is not a number.
     IndexNotANumber = 203,
-    /// A field of the form has a value that it cannot have.
+    /// A form field has an invalid value.
     InvalidField = 209,
-    /// Query or body is not a form.
+    /// The query or the body is not valid URL encoding.
     InvalidForm = 210,
-    /// A request that only renews the TTL has a value.
+    /// A TTL refresh has a value.
     RefreshValue = 211,
-    /// A request that only renews the TTL has none.
+    /// A TTL refresh has no TTL.
     RefreshTtlRequired = 212,
-    /// The cluster could not commit the request.
+    /// The cluster failed to commit or apply the request.
     RaftInternal = 300,
     /// There is no leader.
     LeaderElect = 301,
-    /// The watcher ended because the store was replaced.
+    /// The watch ended because the store was replaced.
     WatcherCleared = 400,
-    /// The history does not reach back to the index that a watcher asks for.
+    /// The watch's start index is older than the event history.
     EventIndexCleared = 401,
 }
 
 impl Code {
-    /// The number in the answer.
+    /// Returns the response's `errorCode`.
     #[expect(
         clippy::as_conversions,
         reason = "the number of a variant is its value"
@@ -57,7 +57,7 @@ impl Code {
         self as u16
     }
 
-    /// etcd's sentence for the code.
+    /// Returns etcd's message for this code.
     pub fn message(self) -> &'static str {
         match self {
             Self::KeyNotFound => "Key not found",
@@ -82,7 +82,7 @@ impl Code {
         }
     }
 
-    /// The status of the HTTP answer.
+    /// Returns the response's HTTP status code.
     pub fn http_status(self) -> u16 {
         match self {
             Self::KeyNotFound => 404,
@@ -95,7 +95,7 @@ impl Code {
     }
 }
 
-/// A request that failed.
+/// The error of a failed request.
 ///
 /// ```
 /// use varve_v2store::{Code, Store, Time};
@@ -111,16 +111,16 @@ impl Code {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} ({cause})", code.message())]
 pub struct Error {
-    /// What is wrong.
+    /// The error code.
     pub code: Code,
-    /// Which path or value is meant.
+    /// The path or value that caused the error.
     pub cause: Text,
-    /// The store's index when the request failed; 0 when the store was not asked.
+    /// The store index when the request failed, or 0 if it was rejected before it accessed the store.
     pub index: u64,
 }
 
 impl Error {
-    /// An error of a store at `index`.
+    /// Creates an error at the store index `index`.
     pub fn new(code: Code, cause: impl Into<Text>, index: u64) -> Self {
         Self {
             code,
@@ -129,8 +129,8 @@ impl Error {
         }
     }
 
-    /// The answer's body, without the line end that HTTP answers have. `namespace` is taken off the path in the
-    /// cause: clients do not see `/1`.
+    /// Encodes the response body, without the trailing newline. The prefix `namespace`, normally `/1`, is stripped from
+    /// the cause.
     pub fn to_json(&self, namespace: &str) -> Vec<u8> {
         let cause = self.cause.as_bytes();
         let cause = cause.strip_prefix(namespace.as_bytes()).unwrap_or(cause);

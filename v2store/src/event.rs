@@ -1,26 +1,26 @@
-//! What an operation did, as clients, watchers and the history see it.
+//! The results of operations, which clients, watchers and the event history receive.
 use crate::node::Node;
 
 mod json;
 
-/// What happened to a key or directory.
+/// The operation that produced an [`Event`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Action {
-    /// It was read.
+    /// A read.
     Get,
-    /// It is new, and had to be.
+    /// A write to a path that was required not to exist.
     Create,
-    /// It was written, whether it was there or not.
+    /// An unconditional write.
     Set,
-    /// It was there, and has a new value or TTL.
+    /// A change to the value or TTL of an existing path.
     Update,
-    /// It was deleted.
+    /// An unconditional delete.
     Delete,
-    /// It was as the client expected, and has a new value.
+    /// A conditional write whose comparison succeeded.
     CompareAndSwap,
-    /// It was as the client expected, and was deleted.
+    /// A conditional delete whose comparison succeeded.
     CompareAndDelete,
-    /// Its time was over.
+    /// A delete because the TTL expired.
     Expire,
 }
 
@@ -36,7 +36,7 @@ impl Action {
         Self::Expire,
     ];
 
-    /// etcd's word for it.
+    /// Returns the name in the JSON field `action`.
     pub fn as_str(self) -> &'static str {
         match self {
             Self::Get => "get",
@@ -67,20 +67,20 @@ impl Action {
 /// ```
 #[derive(Debug)]
 pub struct Event {
-    /// What happened.
+    /// The kind of operation.
     pub action: Action,
-    /// What it happened to, as it is now.
+    /// The key or directory after the operation.
     pub node: Node,
-    /// What was there before, if anything was.
+    /// The key or directory before a write, if it existed.
     pub prev_node: Option<Node>,
-    /// Whether only the TTL was renewed. Watchers do not hear of that.
+    /// Whether the operation only refreshed the TTL. Watchers are not notified of refreshes.
     pub refresh: bool,
-    /// The store's index after the operation.
+    /// The store index after the operation.
     pub etcd_index: u64,
 }
 
 impl Event {
-    /// Whether the operation made something new. HTTP answers have the status 201 then.
+    /// Returns whether the operation created the path, in which case the HTTP status is 201.
     pub fn is_created(&self) -> bool {
         self.action == Action::Create || self.action == Action::Set && self.prev_node.is_none()
     }

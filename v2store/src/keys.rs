@@ -1,7 +1,7 @@
-//! `/v2/keys`: from an HTTP request to one of the raft log, and from its result to the answer.
+//! `/v2/keys`: converts an HTTP request to a Raft request, and its result to an HTTP response.
 //!
-//! Sockets, headers and the cluster are the server's. Every check is here, in etcd's order, because the order
-//! decides which of several errors a client gets.
+//! The server handles sockets, headers and replication. All validation is here, in etcd's order, because the order
+//! decides which of several errors a client receives.
 use crate::error::{Code, Error};
 use crate::event::{Action, Event};
 use crate::path;
@@ -16,7 +16,7 @@ mod form;
 /// node, so a key of a megabyte in as many directories would take half a terabyte.
 const MAX_DIR_PATHS: usize = 16 << 20;
 
-/// A request to `/v2/keys`.
+/// A parsed and validated `/v2/keys` request.
 ///
 /// ```
 /// use varve_v2store::{KeysRequest, Store, Time};
@@ -31,32 +31,32 @@ const MAX_DIR_PATHS: usize = 16 << 20;
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeysRequest {
-    /// The request, without an id. A member answers the methods `GET` and `HEAD` by itself, and proposes all
-    /// others to the cluster. A `GET` with `wait` is a watch.
+    /// The request, with an ID of 0. A member serves `GET` and `HEAD` locally, and proposes writes to the cluster.
+    /// A `GET` with `wait` is a watch, and one with `quorum` has the method `QGET`.
     pub request: Request,
-    /// Whether the answer to a successful write leaves out what was written (`noValueOnSuccess`).
+    /// Whether the response to a successful write omits the nodes (`noValueOnSuccess`).
     pub no_value_on_success: bool,
 }
 
-/// An answer to a request to `/v2/keys`.
+/// The HTTP response to a `/v2/keys` request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Answer {
-    /// The HTTP status.
+    /// The HTTP status code.
     pub status: u16,
-    /// The header `X-Etcd-Index`.
+    /// The value of the `X-Etcd-Index` header.
     pub etcd_index: u64,
-    /// JSON and a line end.
+    /// The JSON body, with a trailing newline.
     pub body: Vec<u8>,
 }
 
 impl KeysRequest {
-    /// Reads a request.
+    /// Parses and validates an HTTP request.
     ///
-    /// `path` is what follows `/v2/keys`, with its percent signs. `body` is the body if its type is
-    /// `application/x-www-form-urlencoded`, or else empty. `now` is when the request's TTL begins.
+    /// `path` is the percent-encoded path after `/v2/keys`. Pass an empty `body` unless its content type is
+    /// `application/x-www-form-urlencoded`. The request's TTL starts at `now`.
     ///
     /// # Errors
-    /// The codes from 200 on. Their index is 0, as nobody asked the store.
+    /// Returns a [`Code`] between 200 and 299, with an index of 0, if the request is invalid.
     pub fn parse(
         method: &str,
         path: &str,
@@ -150,7 +150,7 @@ impl KeysRequest {
         })
     }
 
-    /// The answer to the request, once it has a result.
+    /// Builds the HTTP response for the request's result.
     pub fn answer(&self, result: Result<&Event, &Error>) -> Answer {
         let (status, etcd_index, mut body) = match result {
             Ok(event) => {

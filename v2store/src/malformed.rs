@@ -1,12 +1,12 @@
-//! What is said of damaged bytes.
+//! The decoding error.
 use std::fmt;
 
-/// Bytes that are not what they should be: a store's JSON, or a request of the raft log.
+/// An error in decoding a store's JSON, an event or a Raft request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Malformed {
-    /// How many bytes before the fault are sound.
+    /// The byte offset at which decoding failed.
     pub offset: usize,
-    /// What is wrong there.
+    /// A description of the error.
     pub what: &'static str,
 }
 

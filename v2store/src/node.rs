@@ -6,30 +6,30 @@ use std::ops::Deref;
 use crate::text::Text;
 use crate::time::Time;
 
-/// A key or a directory, as answers and events show it.
+/// A key or directory in a response or an event.
 #[derive(Debug, Default)]
 pub struct Node {
-    /// The path in the store, with the namespace: `/1/foo` for what clients know as `/foo`.
+    /// The absolute path, including the namespace: a client's `/foo` is `/1/foo`.
     pub key: Text,
-    /// The value; `None` for a directory, and for a key that is gone.
+    /// The value, or `None` for a directory or a deleted key.
     pub value: Option<Text>,
-    /// Whether it is a directory.
+    /// Whether this is a directory.
     pub dir: bool,
-    /// When it expires; `None` if never.
+    /// The expiration time, or `None` if there is no TTL.
     pub expiration: Option<Time>,
-    /// Seconds that it had left when the event happened, rounded up; 0 if it never expires.
+    /// The remaining TTL at the time of the event, in seconds, rounded up. It is 0 if there is no TTL.
     pub ttl: i64,
-    /// What stands in the directory, in the order of the names. Only answers to reads have it.
+    /// A directory's children, in name order. Only reads fill this in.
     pub nodes: Nodes,
-    /// The store's index after the last change.
+    /// The store index at which the node was last modified.
     pub modified_index: u64,
-    /// The store's index after the creation.
+    /// The store index at which the node was created.
     pub created_index: u64,
 }
 
-/// The content of a directory; a slice of [`Node`].
+/// The children of a directory. Dereferences to a slice of [`Node`].
 ///
-/// It may be nested deeper than a stack is, so it is dropped and shown without recursion.
+/// `Drop` and `Debug` do not recurse, so deep nesting cannot overflow the stack.
 #[derive(Default)]
 pub struct Nodes(Vec<Node>);
 

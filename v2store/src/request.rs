@@ -1,12 +1,12 @@
-//! Requests of the v2 API as they stand in the raft log.
+//! Requests of the v2 API, as stored in the Raft log.
 use crate::text::Text;
 
 mod wire;
 
-/// etcd's `etcdserverpb.Request`.
+/// A v2 request in the Raft log: etcd's `etcdserverpb.Request`.
 ///
-/// An entry of the log has it bare: its data is not wrapped as those of the v3 API are. `Default` gives a request
-/// without any field, which no method accepts.
+/// A log entry contains it directly, without the `InternalRaftRequest` that wraps v3 requests. The default value has
+/// an empty method, which [`Store::apply`](crate::Store::apply) rejects.
 ///
 /// ```
 /// use varve_v2store::Request;
@@ -17,38 +17,38 @@ mod wire;
 /// ```
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Request {
-    /// Tells the member that proposed it whose request it is.
+    /// The ID with which the proposing member matches the result to its client.
     pub id: u64,
-    /// `PUT`, `POST`, `DELETE`, `QGET` or `SYNC`. A member answers `GET` by itself.
+    /// `PUT`, `POST`, `DELETE`, `QGET` (a quorum read) or `SYNC` (expiry). A `GET` is served locally and never logged.
     pub method: Text,
-    /// Path in the store, with the namespace.
+    /// The absolute path, including the namespace.
     pub path: Text,
     /// The new value.
     pub value: Text,
     /// Whether the path is a directory.
     pub dir: bool,
-    /// The value that the key must have; empty for any.
+    /// The value that the key must have, or empty to skip this comparison.
     pub prev_value: Text,
-    /// The index that the key's last change must have; 0 for any.
+    /// The modified index that the key must have, or 0 to skip this comparison.
     pub prev_index: u64,
-    /// Whether the path must be there.
+    /// Whether the path must exist (`Some(true)`) or must not exist (`Some(false)`).
     pub prev_exist: Option<bool>,
-    /// When the key expires, in nanoseconds since 1970; 0 for never.
+    /// The expiration time in Unix nanoseconds, or 0 for no TTL.
     pub expiration: i64,
-    /// Whether to wait for a change.
+    /// Whether this is a watch.
     pub wait: bool,
-    /// The first index to wait for.
+    /// The index at which a watch starts (`waitIndex`).
     pub since: u64,
-    /// Whether all below the path is meant too.
+    /// Whether the request also applies to the path's descendants.
     pub recursive: bool,
-    /// Whether a listing must be in order. This store's always are.
+    /// Whether a listing must be sorted. This store always sorts listings.
     pub sorted: bool,
-    /// Whether a read goes through the log.
+    /// Whether a read must be linearizable.
     pub quorum: bool,
-    /// Up to when keys expire by a `SYNC`, in nanoseconds since 1970.
+    /// For `SYNC`, the time up to which keys expire, in Unix nanoseconds.
     pub time: i64,
-    /// Whether to wait for more than one change.
+    /// Whether a watch continues after its first event.
     pub stream: bool,
-    /// Whether only the TTL is renewed.
+    /// Whether to refresh the TTL without changing the value.
     pub refresh: Option<bool>,
 }

@@ -1,13 +1,13 @@
-//! How many operations of each kind there were.
+//! Operation counters.
 use crate::json::{Reader, Writer};
 use crate::malformed::Malformed;
 
-/// Operations of one kind.
+/// The success and failure counts of one kind of operation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Tally {
-    /// Those that did what was asked.
+    /// The number of successful operations.
     pub success: u64,
-    /// Those that were refused.
+    /// The number of failed operations.
     pub fail: u64,
 }
 
@@ -21,34 +21,34 @@ impl Tally {
     }
 }
 
-/// The counters behind `/v2/stats/store`.
+/// The counters that `/v2/stats/store` reports.
 ///
-/// They are saved in snapshots, so they count exactly as etcd's do, oddities included: some refusals count as
-/// successes. Reads and watchers are those of one member; all else is equal on all members.
+/// Snapshots contain them, so they match etcd's exactly, which count some rejected requests as successes. Reads and
+/// watchers are local to a member. The other counters are equal on all members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Stats {
     /// Reads.
     pub gets: Tally,
-    /// Writes without a condition.
+    /// Unconditional writes.
     pub sets: Tally,
-    /// Deletions without a condition.
+    /// Unconditional deletes.
     pub deletes: Tally,
-    /// Writes to what must be there.
+    /// Writes to a path that must exist.
     pub updates: Tally,
-    /// Writes to what must not be there.
+    /// Writes to a path that must not exist.
     pub creates: Tally,
-    /// Writes to what must have a value or an index.
+    /// Writes that compare the value or the modified index.
     pub compare_and_swaps: Tally,
-    /// Deletions of what must have a value or an index.
+    /// Deletes that compare the value or the modified index.
     pub compare_and_deletes: Tally,
     /// Keys and directories that expired.
     pub expired: u64,
-    /// Watchers that wait now.
+    /// The number of active watchers.
     pub watchers: u64,
 }
 
 impl Stats {
-    /// The body of the answer to `/v2/stats/store`.
+    /// Encodes the response body of `/v2/stats/store`.
     pub fn to_json(mut self) -> Vec<u8> {
         let mut out = Writer::default();
         self.write(&mut out);

@@ -1,4 +1,4 @@
-//! The store: what reads and watches need. Writes, JSON and requests of the raft log are in the folder.
+//! The store, with its reads and watches. The submodules implement writes, snapshots and Raft requests.
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -23,17 +23,17 @@ mod load;
 mod save;
 mod set;
 
-/// The directory in which a cluster keeps its members and its version.
+/// The directory that holds the cluster's membership and version.
 pub const CLUSTER: &str = "/0";
 
 /// The directory that clients of `/v2/keys` see as `/`.
 pub const KEYS: &str = "/1";
 
-/// The tree of etcd's v2 API, with its history, watchers and counters.
+/// The key tree of etcd's v2 API, with its event history, watchers and counters.
 ///
-/// Paths begin at the root of the store, so that a client's `/foo` is `/1/foo` here. Writes need the store
-/// exclusively; reads and watches do not. No operation reads a clock: `now` only decides which TTL an event
-/// shows, and [`delete_expired`](Self::delete_expired) is told up to when keys expire.
+/// Paths are absolute, so a client's `/foo` is `/1/foo` here. Writes need `&mut self`, while reads and watches need
+/// only `&self`. The store reads no clock: the `now` argument only determines the TTLs in events, and keys expire only
+/// through [`delete_expired`](Self::delete_expired).
 #[derive(Debug)]
 pub struct Store {
     tree: Tree,
@@ -66,7 +66,7 @@ impl Reads {
 }
 
 impl Store {
-    /// A store as a new cluster has it: two empty directories, [`CLUSTER`] and [`KEYS`].
+    /// Creates the store of a new cluster, with the empty directories [`CLUSTER`] and [`KEYS`].
     pub fn new() -> Self {
         let mut tree = Tree::new();
         for path in [CLUSTER, KEYS] {
@@ -83,19 +83,19 @@ impl Store {
         }
     }
 
-    /// How many writes have changed the store. Each takes the next index.
+    /// Returns the store index, which each successful write increments.
     pub fn index(&self) -> u64 {
         self.index
     }
 
-    /// A key or directory, for those who keep data of their own here. Counts as no read.
+    /// Looks up a key or directory without building an event. This does not count as a read in [`Stats`].
     pub fn entry(&self, path: impl AsRef<[u8]>) -> Option<Entry<'_>> {
         let id = self.tree.find(&path::clean(path.as_ref())).ok()?;
         Some(Entry::new(&self.tree, id))
     }
 
-    /// Reads a key, or a directory with what is in it; with `recursive`, also what is in the directories there.
-    /// Hidden names, which begin with `_`, are left out, and all others come in their order.
+    /// Reads a key, or lists a directory in name order. With `recursive`, the listing includes all descendants.
+    /// It omits hidden names, which start with `_`.
     ///
     /// # Errors
     /// [`Code::KeyNotFound`] and [`Code::NotDir`].
@@ -115,10 +115,11 @@ impl Store {
         })
     }
 
-    /// Waits for changes of a path. If the history has one from the asked index on, that is the only event.
+    /// Watches a path. If the history has a matching event at or after [`WatchOptions::since`], the watcher receives
+    /// only that event.
     ///
     /// # Errors
-    /// [`Code::EventIndexCleared`] if the history begins after that index.
+    /// [`Code::EventIndexCleared`] if that index is older than the history.
     ///
     /// ```
     /// use std::task::Poll;
@@ -157,15 +158,15 @@ impl Store {
         })
     }
 
-    /// The counters behind `/v2/stats/store`.
+    /// Returns the counters that `/v2/stats/store` reports.
     pub fn stats(&self) -> Stats {
         let watchers = self.hub.count();
         self.reads.watchers.store(watchers, Ordering::Relaxed);
         self.saved_stats()
     }
 
-    /// When the next key expires, if any does. The leader then has to propose a `SYNC` request; keys only expire by
-    /// one.
+    /// Returns the earliest expiration time, if any. The leader must then propose a `SYNC` request, because keys do
+    /// not expire without one.
     pub fn next_expiry(&self) -> Option<Time> {
         self.tree.next_expiry().map(|(_, time)| time)
     }
@@ -248,7 +249,7 @@ impl Default for Store {
 }
 
 impl Clone for Store {
-    /// Copies all but the watchers. Values are shared, so that a copy can be saved while the store goes on.
+    /// Copies everything except the watchers. Values are shared, so a copy is suitable for saving in the background.
     fn clone(&self) -> Self {
         Self {
             tree: self.tree.clone(),

@@ -1,7 +1,7 @@
-//! Text as etcd keeps it: bytes that are UTF-8 in all but odd cases.
+//! Byte strings for keys and values.
 //!
-//! A v2 client may store any bytes, and Go compares and sorts them as they are. A `String` would refuse them
-//! or change them, and members would differ.
+//! A v2 client can store arbitrary bytes, and Go compares and sorts them unchanged. A `String` would reject or alter
+//! them, and members would diverge.
 use std::borrow::{Borrow, Cow};
 use std::cmp::Ordering;
 use std::fmt;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// where they stand in a directory, and need no memory of their own.
 const SHORT_BYTES: usize = 22;
 
-/// A key or a value. Copies of long ones share their bytes.
+/// An immutable byte string for a key or value, which need not be UTF-8. Clones of a long string share its bytes.
 ///
 /// ```
 /// use varve_v2store::Text;
@@ -33,7 +33,7 @@ enum Bytes {
 }
 
 impl Text {
-    /// The bytes, as a client sent them.
+    /// Returns the raw bytes.
     pub fn as_bytes(&self) -> &[u8] {
         match &self.0 {
             Bytes::Short { len, bytes } => &bytes[..usize::from(*len)],
@@ -49,17 +49,17 @@ impl Text {
         Some(Self(Bytes::Short { len, bytes }))
     }
 
-    /// The text, if it is UTF-8.
+    /// Returns the string, or `None` if it is not valid UTF-8.
     pub fn to_str(&self) -> Option<&str> {
         str::from_utf8(self.as_bytes()).ok()
     }
 
-    /// The text, with U+FFFD in the place of what is not UTF-8.
+    /// Returns the string, with invalid UTF-8 replaced by U+FFFD.
     pub fn to_string_lossy(&self) -> Cow<'_, str> {
         String::from_utf8_lossy(self.as_bytes())
     }
 
-    /// Whether there are no bytes.
+    /// Returns whether the string is empty.
     pub fn is_empty(&self) -> bool {
         self.as_bytes().is_empty()
     }
@@ -92,7 +92,7 @@ impl Ord for Text {
     }
 }
 
-/// As bytes are hashed, by which a text is found.
+/// Hashes like `[u8]`, as `Borrow<[u8]>` requires.
 impl Hash for Text {
     fn hash<H: Hasher>(&self, state: &mut H) {
         self.as_bytes().hash(state);

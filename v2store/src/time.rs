@@ -1,6 +1,6 @@
-//! Points in time, in the form in which Go writes them into JSON.
+//! Timestamps, in the format that Go writes to JSON.
 //!
-//! The crate reads no clock. Whoever applies a request says what time it is.
+//! The crate reads no clock. The caller passes the current time with each request.
 use std::cmp::Ordering;
 use std::fmt;
 use std::time::SystemTime;
@@ -10,7 +10,7 @@ use chrono::{DateTime, Datelike as _, NaiveDate};
 const NANOS_PER_SECOND: i64 = 1_000_000_000;
 const SECONDS_PER_DAY: i64 = 86_400;
 
-/// A point in time, exact to the nanosecond.
+/// A timestamp with nanosecond precision.
 ///
 /// ```
 /// use varve_v2store::Time;
@@ -31,7 +31,7 @@ pub struct Time {
 }
 
 impl Time {
-    /// The beginning of 1970: for those who have no clock and write nothing that expires.
+    /// The Unix epoch. A caller that uses no TTLs can pass it as `now`.
     pub const UNIX_EPOCH: Self = Self {
         seconds: 0,
         nanos: 0,
@@ -46,7 +46,7 @@ impl Time {
         offset_minutes: 0,
     };
 
-    /// A time from nanoseconds since 1970, as they stand in raft entries.
+    /// Creates a timestamp from Unix nanoseconds, the unit of Raft entries.
     pub fn from_unix_nanos(nanos: i64) -> Self {
         let rest = nanos.rem_euclid(NANOS_PER_SECOND);
         Self {
@@ -56,19 +56,19 @@ impl Time {
         }
     }
 
-    /// Nanoseconds since 1970. Times before 1678 and after 2262 do not fit and give the nearest that does.
+    /// Returns Unix nanoseconds. Times before 1678 or after 2262 saturate.
     pub fn unix_nanos(self) -> i64 {
         clamp(self.wide_nanos())
     }
 
-    /// Seconds from `now` until this time, rounded up as etcd rounds a TTL: 1 for any part of a second. Zero or
-    /// less once the time has passed.
+    /// Returns the seconds from `now` until this time, rounded up like an etcd TTL. The result is zero or negative once
+    /// the time has passed.
     pub fn seconds_after(self, now: Self) -> i64 {
         let nanos = clamp(self.wide_nanos() - now.wide_nanos());
         nanos / NANOS_PER_SECOND + i64::from(nanos % NANOS_PER_SECOND > 0)
     }
 
-    /// Reads RFC 3339, the form of times in JSON. `None` if it is anything else.
+    /// Parses an RFC 3339 timestamp, or returns `None` if it is invalid.
     pub fn parse(text: impl AsRef<[u8]>) -> Option<Self> {
         let (date_time, mut rest) = text.as_ref().split_at_checked(19)?;
         let [

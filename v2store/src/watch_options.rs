@@ -1,12 +1,12 @@
-//! What a watcher asks for.
+//! The options of a watch.
 
-/// What a watcher wants to hear of. The default is the next change of the path itself.
+/// Selects the events of a watch. The default is the next change to the path itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct WatchOptions {
-    /// Also what is below the path, but for hidden names.
+    /// Whether to also watch the path's descendants, except hidden ones.
     pub recursive: bool,
-    /// All changes from now on, not only the first.
+    /// Whether to continue after the first event.
     pub stream: bool,
-    /// The first index that counts, `waitIndex` of a request; 0 for the next one.
+    /// The first index to report (`waitIndex`), or 0 to start with the next write.
     pub since: u64,
 }

@@ -1,4 +1,4 @@
-//! A client's side of a watch.
+//! The receiving side of a watch.
 use std::future::poll_fn;
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll};
@@ -9,10 +9,10 @@ use crate::text::Text;
 use crate::watch_options::WatchOptions;
 use crate::watcher_hub::{Registration, Registry};
 
-/// Receives the events that [`Store::watch`](crate::Store::watch) was asked for. Dropping it ends the watch.
+/// Receives the events of a [`Store::watch`](crate::Store::watch). Dropping it cancels the watch.
 ///
-/// It belongs to no runtime: any task may await [`next`](Self::next), and a thread may ask
-/// [`try_next`](Self::try_next). A watcher that waits costs a few hundred bytes.
+/// It works with any async runtime through [`next`](Self::next), or without one through
+/// [`try_next`](Self::try_next). An idle watcher uses a few hundred bytes.
 #[derive(Debug)]
 pub struct Watcher {
     inbox: Arc<Inbox>,
@@ -66,23 +66,23 @@ impl Watcher {
         }
     }
 
-    /// The store's index when the watch began: `X-Etcd-Index` of the answer.
+    /// Returns the store index when the watch started, which is the response's `X-Etcd-Index`.
     pub fn start_index(&self) -> u64 {
         self.start_index
     }
 
-    /// Waits for the next event. Returns `None` when no more will come: after the only event of a watch that is
-    /// no stream, after 100 events that nobody took, and when the store is gone.
+    /// Waits for the next event. Returns `None` once the watch has ended and its queue is empty. A watch ends after its
+    /// first event unless it is a stream, when its queue of 100 events overflows, or when the store is dropped.
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         poll_fn(|context| self.poll_next(context)).await
     }
 
-    /// The same for those who write futures by hand.
+    /// Polls for the next event, like [`next`](Self::next).
     pub fn poll_next(&mut self, context: &mut Context<'_>) -> Poll<Option<Arc<Event>>> {
         self.inbox.poll(Some(context))
     }
 
-    /// The next event if it is there: `Pending` says that it may still come, `Ready(None)` that none will.
+    /// Returns the next event without waiting: `Pending` if none is queued yet, or `Ready(None)` if the watch has ended.
     pub fn try_next(&mut self) -> Poll<Option<Arc<Event>>> {
         self.inbox.poll(None)
     }

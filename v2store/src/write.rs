@@ -1,8 +1,8 @@
-//! What a write says beside the path.
+//! The arguments of writes.
 use crate::text::Text;
 use crate::time::Time;
 
-/// What a write puts at a path.
+/// The content to write at a path.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Content {
     /// A key with this value.
@@ -17,23 +17,23 @@ impl<T: Into<Text>> From<T> for Content {
     }
 }
 
-/// How long what is written stays.
+/// The TTL of a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Expiry {
-    /// When it is deleted; `None` for never.
+    /// The expiration time, or `None` for no TTL.
     pub time: Option<Time>,
-    /// Whether only the time changes. The value stays, and watchers hear nothing.
+    /// Whether to refresh only the TTL. The value is kept, and watchers are not notified.
     pub refresh: bool,
 }
 
 impl Expiry {
-    /// Until somebody deletes it.
+    /// No TTL.
     pub const NEVER: Self = Self {
         time: None,
         refresh: false,
     };
 
-    /// Until this time.
+    /// Expires at `time`.
     pub fn at(time: Time) -> Self {
         Self {
             time: Some(time),
@@ -42,12 +42,12 @@ impl Expiry {
     }
 }
 
-/// What a conditional write expects of a key. Without either part, any key will do.
+/// The condition of a compare-and-swap or compare-and-delete. Every field that is set must match.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Expected {
-    /// The value.
+    /// The value that the key must have.
     pub value: Option<Text>,
-    /// The store's index after the last change.
+    /// The modified index that the key must have.
     pub modified_index: Option<u64>,
 }
 

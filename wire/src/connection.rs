@@ -1,13 +1,13 @@
-//! One connection: frames in, events out, answers back.
+//! The connection state machine: it turns frames into events, and responses into frames.
 //!
 //! # Invariants
-//! 1. No frame makes the memory grow beyond the options' limits: data by the windows, heads by their length, answers to
-//!    frames by [`MAX_UNWRITTEN_BYTES`], beyond which nothing more is read.
-//! 2. Whatever the other side sends ends in an event, in nothing, or in an [`Error`]; never in a panic.
-//! 3. Both sides agree on all windows: bytes of closed streams are given back to the connection.
+//! 1. Memory is bounded: data by the flow-control windows, headers by their size limit, and output by
+//!    [`MAX_UNWRITTEN_BYTES`], above which input processing pauses.
+//! 2. Any input results in an event, in nothing or in an [`Error`], and never in a panic.
+//! 3. Both sides agree on all windows, because a closed stream's bytes are returned to the connection's window.
 //!
 //! # Failure model
-//! A mistake within a request ends its stream, any other the connection. The other side is told why in both cases.
+//! A stream error resets that stream, and any other error closes the connection. The peer receives the error code.
 
 mod answers;
 mod client;
@@ -37,37 +37,37 @@ const FILL_BYTES: usize = 256 << 10;
 /// While more than this waits for the socket, nothing is read: a client that does not take answers gets no more.
 const MAX_UNWRITTEN_BYTES: usize = 2 * FILL_BYTES;
 
-/// What happened on a connection.
+/// An event returned by [`Connection::next`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// A request has begun. On a client's side: an answer has begun, or its trailers have come, which have no status.
+    /// A server received request headers. A client received response headers, or trailers, which have no status.
     Head {
-        /// Where it came, and where the answer goes.
+        /// The stream on which they arrived, and on which a server responds.
         stream: StreamId,
-        /// Method, path and fields, or status and fields. Heads that are alike share it.
+        /// The decoded headers. Identical header blocks can share one allocation.
         head: Arc<Head>,
-        /// Whether this was all. An answer's stream is closed then.
+        /// Whether the peer ended the stream (`END_STREAM`). On a client, the stream is then closed.
         ends: bool,
     },
-    /// Data of a request or an answer. It counts against the windows until it is [released](Connection::release).
+    /// Body data arrived. It counts against the flow-control windows until it is [released](Connection::release).
     Data {
-        /// The stream on which it came.
+        /// The stream on which it arrived.
         stream: StreamId,
-        /// The bytes, which share the memory of the input. They may be none in the end.
+        /// The payload, which shares the input buffer. It can be empty if `ends` is set.
         data: Bytes,
-        /// Whether this was all. An answer's stream is closed then.
+        /// Whether the peer ended the stream (`END_STREAM`). On a client, the stream is then closed.
         ends: bool,
     },
-    /// The stream is over, by the other side or for a mistake of it. Nobody waits for the answer, or none comes.
+    /// The peer reset the stream or caused a stream error. No response can be sent or received on it.
     Reset {
-        /// The stream, which means nothing from here on.
+        /// The stream, which is now closed.
         stream: StreamId,
-        /// Why.
+        /// The error code.
         reason: Reason,
     },
-    /// All data that had to wait is on its way: it is time for more.
+    /// All of a stream's queued data has moved to the output, so the caller can send more.
     Sent {
-        /// The data's stream.
+        /// The stream whose send queue is now empty.
         stream: StreamId,
     },
 }
@@ -107,10 +107,11 @@ struct OpenBlock {
     bytes: Vec<u8>,
 }
 
-/// One side of an HTTP/2 connection: the server's, unless [`client`](Self::client) made it.
+/// A sans-I/O HTTP/2 connection. [`new`](Self::new) creates the server side, and [`client`](Self::client) the client side.
 ///
-/// It neither reads nor writes nor knows the time. Its owner reads into a buffer, asks [`next`](Self::next) for events
-/// until there is none, answers, and writes what [`output`](Self::output) shows: one read and one write for all streams.
+/// The caller reads from the socket into a buffer, and handles the events from [`next`](Self::next) until it returns
+/// `None`. It then writes the slices from [`output`](Self::output), and reports the count to [`wrote`](Self::wrote).
+/// One read and one write thus serve all streams.
 ///
 /// ```
 /// use std::time::Duration;
@@ -158,7 +159,7 @@ pub struct Connection {
 }
 
 impl Connection {
-    /// The server's side of a connection on which nothing was sent yet. Its settings wait in the output.
+    /// Creates the server side of a new connection, and queues its SETTINGS frame.
     pub fn new(options: Options) -> Self {
         Self::of(Side::Server, options)
     }
@@ -227,11 +228,14 @@ impl Connection {
         }
     }
 
-    /// Takes whole frames off `input` until one of them means something. `None` asks for more input, or for some of
-    /// the output to be written first: ask again after both. `now` is the time since any fixed moment.
+    /// Consumes complete frames from `input` until one produces an event. `now` is the monotonic time since any fixed
+    /// instant.
+    ///
+    /// Returns `None` if it needs more input, or if [`takes_input`](Self::takes_input) is false. Call it again after each
+    /// read and each write.
     ///
     /// # Errors
-    /// If the other side broke a rule that ends the connection. It is told so in the output.
+    /// Returns a connection error if the peer violated the protocol or a limit. The output then has a GOAWAY frame.
     pub fn next(&mut self, input: &mut BytesMut, now: Duration) -> Result<Option<Event>, Error> {
         self.now = now;
         let event = match self.error {
@@ -278,30 +282,30 @@ impl Connection {
         Ok(true)
     }
 
-    /// Fills `slices` with what is to be written first, and returns how many there are. Large data comes as the slices
-    /// that it was given as.
+    /// Fills `slices` with the next bytes to write, and returns the number of slices filled. Large payloads are not
+    /// copied.
     pub fn output<'a>(&'a mut self, slices: &mut [IoSlice<'a>]) -> usize {
         self.fill();
         self.out.slices(slices)
     }
 
-    /// Takes note that the first `bytes` of the output are written.
+    /// Removes the first `bytes` from the output, after the caller has written them to the socket.
     pub fn wrote(&mut self, bytes: usize) {
         self.out.advance(bytes);
     }
 
-    /// Whether more input can be taken now. Otherwise the other side has to read some of the output first.
+    /// Returns whether the connection can process input. If not, some of the output must be written first.
     pub fn takes_input(&self) -> bool {
         self.out.len() < MAX_UNWRITTEN_BYTES
     }
 
-    /// Whether there is something to write now.
+    /// Returns whether there is output to write.
     pub fn has_output(&mut self) -> bool {
         self.fill();
         !self.out.is_empty()
     }
 
-    /// Bytes that wait to be written, without data that waits for a window.
+    /// Returns the size of the output, excluding the data in the streams' send queues.
     pub fn unwritten_bytes(&self) -> usize {
         self.out.len()
     }
@@ -312,22 +316,22 @@ impl Connection {
         self.receive.unreleased() > self.options.connection_window_bytes / 2
     }
 
-    /// Open streams.
+    /// Returns the number of open streams.
     pub fn streams(&self) -> usize {
         self.streams.len()
     }
 
-    /// Bytes of a head that has begun and not ended. No window counts them.
+    /// Returns the buffered size of an incomplete header block. Flow control does not count these bytes.
     pub fn open_head_bytes(&self) -> usize {
         self.block.bytes.len()
     }
 
-    /// Asks the other side for a sign of life. Whatever it sends next is one.
+    /// Queues a keepalive PING. Any later input shows that the peer is alive.
     pub fn ping(&mut self) {
         self.put_ping(frame::KEEPALIVE, 0);
     }
 
-    /// Stops gracefully: the client opens no more streams, and those that are open go on.
+    /// Starts a graceful shutdown. Open streams continue, but the client opens no new ones. A server sends GOAWAY.
     pub fn stop(&mut self) {
         if self.side == Side::Client {
             self.stop = Stop::Done;
@@ -340,7 +344,8 @@ impl Connection {
         }
     }
 
-    /// Whether the connection can be closed: either side wanted its end, and everything is answered and written.
+    /// Returns whether the caller can close the socket: all output is written, and either the connection has failed, or
+    /// one side has shut it down and no stream is open.
     pub fn is_finished(&self) -> bool {
         let is_over =
             self.streams.len() == 0 && (self.stop == Stop::Done || self.farewell.is_some());

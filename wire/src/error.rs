@@ -1,33 +1,33 @@
-//! Why a stream or a connection ends.
+//! Error codes and connection errors.
 
 use std::fmt;
 
-/// An error code of HTTP/2 (RFC 9113, section 7), as it travels in RST_STREAM and GOAWAY.
+/// An HTTP/2 error code (RFC 9113, section 7), as sent in `RST_STREAM` and GOAWAY frames.
 ///
-/// Peers may send codes that have no name here. They mean nothing special.
+/// A peer can send codes that have no constant here. They trigger no special behavior.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Reason(pub u32);
 
 impl Reason {
-    /// No error: a normal end.
+    /// The stream or connection ended normally.
     pub const NO_ERROR: Self = Self(0x0);
-    /// The peer broke a rule that has no code of its own.
+    /// A protocol violation that has no more specific code.
     pub const PROTOCOL_ERROR: Self = Self(0x1);
-    /// This side failed.
+    /// The sender of the code had an internal error.
     pub const INTERNAL_ERROR: Self = Self(0x2);
-    /// The peer sent more than a window allowed.
+    /// The peer violated flow control.
     pub const FLOW_CONTROL_ERROR: Self = Self(0x3);
-    /// A frame came for a stream that is closed.
+    /// A frame arrived on a closed stream.
     pub const STREAM_CLOSED: Self = Self(0x5);
-    /// A frame has a length that its type cannot have.
+    /// A frame has an invalid size.
     pub const FRAME_SIZE_ERROR: Self = Self(0x6);
-    /// The request was not looked at. It is safe to send it again.
+    /// The request was not processed, so it is safe to retry.
     pub const REFUSED_STREAM: Self = Self(0x7);
-    /// The request is no longer wanted.
+    /// The stream is no longer needed.
     pub const CANCEL: Self = Self(0x8);
-    /// A header block cannot be decoded.
+    /// A header block could not be decoded.
     pub const COMPRESSION_ERROR: Self = Self(0x9);
-    /// The peer makes too much work.
+    /// The peer is generating excessive load.
     pub const ENHANCE_YOUR_CALM: Self = Self(0xb);
 
     const fn name(self) -> Option<&'static str> {
@@ -56,12 +56,12 @@ impl fmt::Display for Reason {
     }
 }
 
-/// Why the whole connection is over. The client has been told: write what is left of the output, then close.
+/// A connection error. A GOAWAY frame is already queued: write the remaining output, then close the socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Error {
-    /// The code that the client gets.
+    /// The error code that is sent to the peer.
     pub reason: Reason,
-    /// What went wrong. The client gets this text, too.
+    /// A description, which is also sent as the GOAWAY frame's debug data.
     pub what: &'static str,
 }
 

@@ -1,13 +1,12 @@
-//! The heads of requests and answers, and what makes one malformed (RFC 9113, section 8).
+//! Request and response headers, and their validation (RFC 9113, section 8).
 
 use bytes::Bytes;
 
 use crate::hpack::Field;
 
-/// The head of a request or of an answer, or the trailers of an answer.
+/// Decoded request headers, response headers or response trailers.
 ///
-/// `:authority` is whatever the client dialled. It need not be a legal one: Go's servers take any, and clients make use
-/// of that.
+/// `:authority` is not validated, because Go's servers accept any value and clients rely on that.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Head {
     method: Option<Bytes>,
@@ -20,39 +19,39 @@ pub struct Head {
 }
 
 impl Head {
-    /// The method, such as `POST`.
+    /// Returns `:method`, such as `POST`. It is empty in a response.
     pub fn method(&self) -> &[u8] {
         self.method.as_deref().unwrap_or_default()
     }
 
-    /// `http` or `https`, as the client says.
+    /// Returns `:scheme`, normally `http` or `https`. It is empty in a response.
     pub fn scheme(&self) -> &[u8] {
         self.scheme.as_deref().unwrap_or_default()
     }
 
-    /// The path with its query; never empty in a request.
+    /// Returns `:path`, including the query. It is never empty in a request.
     pub fn path(&self) -> &[u8] {
         self.path.as_deref().unwrap_or_default()
     }
 
-    /// Whom the client means to speak to, if it says.
+    /// Returns `:authority`, if the client sent it.
     pub fn authority(&self) -> Option<&[u8]> {
         self.authority.as_deref()
     }
 
-    /// The status code of an answer, such as 200. Requests and trailers have none.
+    /// Returns a response's `:status`, or `None` for a request or trailers.
     pub const fn status(&self) -> Option<u16> {
         self.status
     }
 
-    /// The first value of the field with this name, which is in lower case.
+    /// Returns the first value of the header field `name`, which must be lowercase.
     pub fn get(&self, name: &str) -> Option<&Bytes> {
         let mut fields = self.fields.iter();
         let field = fields.find(|field| field.name == name)?;
         Some(&field.value)
     }
 
-    /// All fields in order, without the ones above.
+    /// Returns all header fields in order, excluding the pseudo-headers.
     pub fn fields(&self) -> &[Field] {
         &self.fields
     }

@@ -1,4 +1,4 @@
-//! Header compression (RFC 7541): a decoder for what clients send, and blocks to answer with.
+//! HPACK header compression (RFC 7541): [`Block`] encodes headers, and [`Decoder`] decodes them.
 
 mod block;
 mod decoder;

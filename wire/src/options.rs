@@ -1,21 +1,21 @@
-//! What a server allows its clients.
+//! The limits of a connection.
 
 use std::time::Duration;
 
-/// Limits of one connection.
+/// The limits that a connection imposes on its peer.
 #[derive(Clone, Debug)]
 pub struct Options {
-    /// Bytes that a client may send on one stream before they are released.
+    /// The receive window of each stream: the bytes that the peer can send before the caller releases them.
     pub stream_window_bytes: u32,
-    /// The same for all streams of the connection together.
+    /// The receive window that all streams of the connection share.
     pub connection_window_bytes: u32,
-    /// Streams that a client may have open. `None` is no limit.
+    /// The maximum number of concurrent streams that a client can open, or `None` for no limit.
     pub max_streams: Option<u32>,
-    /// Longest head of a request, counted as HPACK counts: name, value and 32 bytes for each field. Longer ones are
-    /// answered with status 431.
+    /// The maximum size of a header list, counting each field's name, value and 32 bytes. A server responds to a larger
+    /// request with status 431. It closes the connection if the encoded block exceeds this size in CONTINUATION frames.
     pub max_head_bytes: u32,
-    /// Least time between two pings of a client with open streams. The third ping in a row that comes too soon ends
-    /// the connection. `None` lets clients ping as they like.
+    /// The minimum interval between the pings of a client with open streams; without any, it is two hours. The third
+    /// early ping closes the connection, unless a response was sent in between. `None` disables the check.
     pub min_ping_interval: Option<Duration>,
     /// The budget for frames that cost work without progress, such as a ping or a reset within 10 ms of its request.
     /// Each finished response and each DATA frame sent restores one, and each second a hundredth of the budget.
@@ -24,7 +24,8 @@ pub struct Options {
 }
 
 impl Default for Options {
-    /// Windows of 4 and 16 MiB, heads of 64 KiB, any number of streams, a ping each five minutes, 10,000 idle frames.
+    /// Uses windows of 4 MiB per stream and 16 MiB per connection, headers of up to 64 KiB, unlimited streams, a minimum
+    /// ping interval of five minutes and a budget of 10,000 idle frames.
     fn default() -> Self {
         Self {
             stream_window_bytes: 4 << 20,

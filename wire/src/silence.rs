@@ -1,20 +1,20 @@
-//! Whether a peer that says nothing is still there.
+//! Keepalive timing, which detects an unresponsive peer.
 //!
-//! Traffic costs nothing: only when the timer goes off is it asked how long the silence has lasted.
+//! Traffic does not reset a timer. The time of the last input is checked only when the timer fires.
 use std::time::Duration;
 
-/// When a silent connection is probed.
+/// Keepalive settings for [`Silence`].
 #[derive(Clone, Copy, Debug)]
 pub struct Keepalive {
-    /// Silence before that.
+    /// The time without input after which the peer is pinged.
     pub interval: Duration,
-    /// How long the answer may take.
+    /// The time to wait for input after a ping.
     pub timeout: Duration,
-    /// Also without an open stream.
+    /// Whether to ping even if no stream is open.
     pub while_idle: bool,
 }
 
-/// The silence of one peer. Times count from whenever its owner likes.
+/// The keepalive state of one connection. All times are durations since an instant that the caller chooses.
 ///
 /// # Example
 /// ```
@@ -24,7 +24,7 @@ pub struct Keepalive {
 /// let second = Duration::from_secs(1);
 /// let times = Keepalive { interval: 10 * second, timeout: 3 * second, while_idle: true };
 /// let mut silence = Silence::new(times);
-/// // The peer was heard of at 5 s, and never again.
+/// // The last input arrived at 5 s.
 /// assert_eq!(silence.check(10 * second, 5 * second, false), (Due::Nothing, 15 * second));
 /// assert_eq!(silence.check(15 * second, 5 * second, false), (Due::Ping, 18 * second));
 /// assert_eq!(silence.check(18 * second, 5 * second, false).0, Due::End);
@@ -36,19 +36,19 @@ pub struct Silence {
     pinged: Option<Duration>,
 }
 
-/// What is due.
+/// The action that [`Silence::check`] requires of the caller.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// Waiting.
+    /// No action is needed yet.
     Nothing,
-    /// It is time to ping.
+    /// Send a ping.
     Ping,
-    /// The peer has not answered in time.
+    /// Close the connection, because the peer did not respond in time.
     End,
 }
 
 impl Silence {
-    /// A peer that was heard of just now.
+    /// Creates the state for a connection with no outstanding ping.
     pub const fn new(times: Keepalive) -> Self {
         Self {
             times,
@@ -56,8 +56,8 @@ impl Silence {
         }
     }
 
-    /// What is due at `now`, and when to ask again. `heard` is when the peer was heard of last, and `is_idle` whether no
-    /// stream is open.
+    /// Returns the action that is due at `now`, and the time at which to call again. `heard` is the time of the last
+    /// input, and `is_idle` is true if no stream is open.
     pub fn check(&mut self, now: Duration, heard: Duration, is_idle: bool) -> (Due, Duration) {
         self.pinged = self.pinged.filter(|pinged| heard < *pinged);
         let at = match self.pinged {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::window::{ReceiveWindow, SendWindow};
 
-/// Names a stream to a [`Connection`](crate::Connection), also after its end: then it means no other.
+/// A handle to a stream of a [`Connection`](crate::Connection). After the stream closes, it never refers to another one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct StreamId {
     place: usize,
@@ -15,12 +15,13 @@ pub struct StreamId {
 }
 
 impl StreamId {
-    /// The number that frames carry.
+    /// Returns the HTTP/2 stream identifier.
     pub const fn number(self) -> u32 {
         self.number
     }
 
-    /// A small number that no other open stream has: the caller can keep what belongs to a stream in a list.
+    /// Returns a small slot index that is unique among open streams, so the caller can keep per-stream state in a `Vec`.
+    /// Slots are reused after a stream closes.
     pub const fn place(self) -> usize {
         self.place
     }

@@ -9,8 +9,8 @@ use crate::time::Time;
 const JSON_BYTES: usize = 1024;
 
 impl Event {
-    /// The event as clients get it, without the line end that HTTP answers have. `namespace` is taken off all
-    /// paths: clients do not see `/1`. They do not see [`refresh`](Self::refresh) either.
+    /// Encodes the response body, without the trailing newline. The prefix `namespace`, normally `/1`, is stripped from
+    /// all paths, and [`refresh`](Self::refresh) is omitted.
     pub fn to_json(&self, namespace: &str) -> Vec<u8> {
         let mut out = Writer::with_capacity(JSON_BYTES);
         self.write_nodes(&mut out, namespace.as_bytes());
@@ -18,7 +18,7 @@ impl Event {
         out.into_bytes()
     }
 
-    /// Reads an event from its JSON.
+    /// Decodes an event from JSON.
     pub fn from_json(json: &[u8]) -> Result<Self, Malformed> {
         let mut text = Reader::new(json);
         let event = Self::read(&mut text)?;

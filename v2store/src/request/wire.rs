@@ -13,7 +13,7 @@ const DELIMITED: u64 = 2;
 const FIXED32: u64 = 5;
 
 impl Request {
-    /// The data of a log entry, byte for byte as etcd encodes the same request.
+    /// Encodes the request as the data of a log entry. The bytes are identical to etcd's.
     pub fn encode(&self) -> Vec<u8> {
         // All fields but the texts take less than this.
         let texts = [&self.method, &self.path, &self.value, &self.prev_value];
@@ -44,11 +44,11 @@ impl Request {
         out
     }
 
-    /// Reads the data of a log entry. An entry of the v3 API may pass for a request, but not the other way round:
-    /// whoever reads a log tries that first.
+    /// Decodes the data of a log entry. A v3 entry can decode as a v2 request, but not the reverse, so try to decode
+    /// an entry as v3 first.
     ///
     /// # Errors
-    /// The bytes are no such request.
+    /// Returns an error if the bytes are not a valid encoding of a request.
     pub fn decode(bytes: &[u8]) -> Result<Self, Malformed> {
         let mut input = Input { bytes, at: 0 };
         let mut request = Self::default();

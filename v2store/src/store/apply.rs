@@ -1,4 +1,4 @@
-//! Requests of the raft log.
+//! Applying Raft requests.
 use std::sync::Arc;
 
 use super::Store;
@@ -16,11 +16,10 @@ use crate::write::{Content, Expected, Expiry};
 const VERSION: &str = "/0/version";
 
 impl Store {
-    /// Does what a committed request asks for, and returns what its client gets. A `SYNC` has no client and
-    /// returns `None`.
+    /// Applies a committed request, and returns the event for its client. A `SYNC` has no client, and returns `None`.
     ///
-    /// Which operation a request means depends on its conditions as in etcd. What etcd treats apart is for the
-    /// caller: a `PUT` of a member's attributes or of the cluster's version changes the membership as well.
+    /// As in etcd, the method and the conditions select the operation. If a `PUT` writes a member's attributes or the
+    /// cluster version, the caller must also update its membership.
     ///
     /// ```
     /// use varve_v2store::{Request, Store, Time};

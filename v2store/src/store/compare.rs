@@ -1,4 +1,4 @@
-//! Changes under a condition.
+//! Conditional writes.
 use std::sync::Arc;
 
 use super::Store;
@@ -11,11 +11,11 @@ use crate::time::Time;
 use crate::write::{Expected, Expiry};
 
 impl Store {
-    /// Gives a key a new value and TTL if it is as expected.
+    /// Sets a key's value and TTL if it matches `expected`.
     ///
     /// # Errors
-    /// [`Code::TestFailed`] if it is not, [`Code::KeyNotFound`], [`Code::NotDir`], [`Code::NotFile`] for a
-    /// directory, and [`Code::RootReadOnly`].
+    /// [`Code::TestFailed`] if it does not match, [`Code::NotFile`] for a directory, [`Code::KeyNotFound`],
+    /// [`Code::NotDir`] and [`Code::RootReadOnly`].
     ///
     /// ```
     /// use varve_v2store::{Expected, Expiry, Store, Time};
@@ -49,11 +49,11 @@ impl Store {
         Ok(self.rewrite(Action::CompareAndSwap, found?, value.into(), expiry, now))
     }
 
-    /// Deletes a key if it is as expected.
+    /// Deletes a key if it matches `expected`.
     ///
     /// # Errors
-    /// [`Code::TestFailed`] if it is not, [`Code::KeyNotFound`], [`Code::NotDir`], and [`Code::NotFile`] for a
-    /// directory.
+    /// [`Code::TestFailed`] if it does not match, [`Code::NotFile`] for a directory, [`Code::KeyNotFound`] and
+    /// [`Code::NotDir`].
     pub fn compare_and_delete(
         &mut self,
         path: impl AsRef<[u8]>,

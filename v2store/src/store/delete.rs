@@ -1,4 +1,4 @@
-//! Deleting, on request and when the time has come.
+//! Deletes and expiry.
 use std::sync::Arc;
 
 use super::Store;
@@ -10,11 +10,11 @@ use crate::path;
 use crate::time::Time;
 
 impl Store {
-    /// Deletes a key; with `dir`, also an empty directory; with `recursive`, a directory with all in it.
+    /// Deletes a key. `dir` also allows an empty directory, and `recursive` a directory with all its descendants.
     ///
     /// # Errors
-    /// [`Code::KeyNotFound`], [`Code::NotDir`], [`Code::NotFile`] for a directory without `dir`,
-    /// [`Code::DirNotEmpty`], and [`Code::RootReadOnly`].
+    /// [`Code::NotFile`] for a directory without `dir` or `recursive`, [`Code::DirNotEmpty`], [`Code::KeyNotFound`],
+    /// [`Code::NotDir`] and [`Code::RootReadOnly`].
     pub fn delete(
         &mut self,
         path: impl AsRef<[u8]>,
@@ -42,8 +42,8 @@ impl Store {
         Ok(self.remove(Action::Delete, found?, now))
     }
 
-    /// Deletes what expires at `cutoff` or before. The leader says in a `SYNC` request which time that is, and all
-    /// members delete the same.
+    /// Deletes every key and directory that expires at or before `cutoff`. The leader sends the cutoff in a `SYNC`
+    /// request, so that all members delete the same keys.
     pub fn delete_expired(&mut self, cutoff: Time, now: Time) {
         while let Some((id, time)) = self.tree.next_expiry() {
             if time > cutoff {

@@ -17,10 +17,10 @@ use crate::tree::{Body, ROOT, Tree};
 use crate::watcher_hub::WatcherHub;
 
 impl Store {
-    /// Reads what [`to_json`](Self::to_json) or an etcd up to 3.7 wrote. History and counters may be left out.
+    /// Loads the JSON that [`to_json`](Self::to_json) or etcd up to 3.7 wrote. The history and the counters are optional.
     ///
     /// # Errors
-    /// The text is no JSON, or not that of a store.
+    /// Returns an error if the input is not valid JSON or does not describe a store.
     pub fn from_json(json: &[u8]) -> Result<Self, Malformed> {
         let mut text = Reader::new(json);
         let (mut tree, mut index) = (None, 0);
@@ -56,11 +56,11 @@ impl Store {
         })
     }
 
-    /// Takes over the state in the JSON, as a member does that lags behind. Watchers stay and go on with the new
-    /// state, as in etcd.
+    /// Replaces the store's state with a snapshot, as a lagging member does. As in etcd, existing watchers remain, and
+    /// receive later events.
     ///
     /// # Errors
-    /// As [`from_json`](Self::from_json); the store is unchanged then.
+    /// Fails like [`from_json`](Self::from_json), and then leaves the store unchanged.
     pub fn recover(&mut self, json: &[u8]) -> Result<(), Malformed> {
         let mut state = Self::from_json(json)?;
         mem::swap(&mut state.hub, &mut self.hub);

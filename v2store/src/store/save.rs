@@ -9,7 +9,7 @@ use crate::time::Time;
 const VERSION: u32 = 2;
 
 impl Store {
-    /// The store as etcd 3.4 and 3.5 write it into `.snap` files, byte for byte. Watchers are left out.
+    /// Encodes the store for a `.snap` file, without its watchers. The bytes are identical to those of etcd 3.4 and 3.5.
     ///
     /// ```
     /// let json = varve_v2store::Store::new().to_json();
@@ -34,7 +34,7 @@ impl Store {
 }
 
 impl Entry<'_> {
-    /// This part of the tree as it stands in a `.snap` file.
+    /// Encodes this subtree in the JSON format of a `.snap` file.
     pub fn to_json(self) -> Vec<u8> {
         let mut out = Writer::default();
         write_entry(&mut out, self);

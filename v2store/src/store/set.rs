@@ -1,4 +1,4 @@
-//! Writing without a look at the old value.
+//! Writes that do not compare the old value.
 use std::sync::Arc;
 
 use super::{CLUSTER, KEYS, Store};
@@ -15,11 +15,11 @@ use crate::write::{Content, Expiry};
 const EARLIEST_EXPIRY: i64 = 946_684_800_000_000_000;
 
 impl Store {
-    /// Writes a key or a directory, with the directories above it. A key that is there is replaced.
+    /// Writes a key or directory, and creates missing parents. An existing key is replaced.
     ///
     /// # Errors
-    /// [`Code::NotFile`] if a directory is there, [`Code::NotDir`] if a key stands above, [`Code::RootReadOnly`],
-    /// and [`Code::KeyNotFound`] if only the TTL should change of what is not there.
+    /// [`Code::NotFile`] if the path is a directory, [`Code::NotDir`] if a parent is a key, [`Code::KeyNotFound`] for a
+    /// TTL refresh of a missing key, and [`Code::RootReadOnly`].
     pub fn set(
         &mut self,
         path: impl AsRef<[u8]>,
@@ -33,10 +33,10 @@ impl Store {
         Ok(self.publish(result?, expiry.refresh))
     }
 
-    /// Writes a key or a directory that is not there yet, with the directories above it.
+    /// Creates a key or directory that must not exist yet, and any missing parents.
     ///
     /// # Errors
-    /// [`Code::NodeExist`], [`Code::NotDir`] if a key stands above, and [`Code::RootReadOnly`].
+    /// [`Code::NodeExist`], [`Code::NotDir`] if a parent is a key, and [`Code::RootReadOnly`].
     pub fn create(
         &mut self,
         path: impl AsRef<[u8]>,
@@ -50,11 +50,11 @@ impl Store {
         Ok(self.publish(result?, false))
     }
 
-    /// Writes a key or a directory into `dir`, under the next index as its name: 20 digits, so that the names have
-    /// the order of the writes.
+    /// Creates a key or directory in `dir`. Its name is the next store index, padded to 20 digits, so that names sort in
+    /// creation order.
     ///
     /// # Errors
-    /// [`Code::NotDir`] if `dir` or something above is a key.
+    /// [`Code::NotDir`] if `dir` or one of its parents is a key.
     pub fn create_in_order(
         &mut self,
         dir: impl AsRef<[u8]>,
@@ -67,7 +67,7 @@ impl Store {
         self.create(path, content, expires, now)
     }
 
-    /// Changes value and TTL of a key, or the TTL of a directory. `value` must be empty for a directory.
+    /// Sets the value and TTL of an existing key, or the TTL of a directory. For a directory, `value` must be empty.
     ///
     /// # Errors
     /// [`Code::KeyNotFound`], [`Code::NotDir`], [`Code::NotFile`] for a directory with a value, and

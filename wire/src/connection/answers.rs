@@ -1,4 +1,4 @@
-//! What is sent on a stream: the head of an answer, data within the windows, the end.
+//! Sending on a stream: response headers, flow-controlled data and trailers.
 
 use bytes::Bytes;
 
@@ -14,9 +14,9 @@ const SHORT_BYTES: usize = 16 << 10;
 /// Frames of less data than this lead nowhere if only the client's window made them so small.
 const TINY_BYTES: usize = 256;
 
-/// All functions that take a stream do nothing once it is closed: the other side may have ended it meanwhile.
+/// These methods do nothing on a closed stream, because the peer can reset a stream at any time.
 impl Connection {
-    /// Sends the head of an answer; with `ends` it is all of it.
+    /// Sends response headers. With `ends`, the response has no body or trailers.
     pub fn head(&mut self, stream: StreamId, head: &Block, ends: bool) {
         let Some(open) = self.streams.get(stream) else {
             return;
@@ -29,7 +29,7 @@ impl Connection {
         }
     }
 
-    /// Sends data of an answer or a request, as soon as the windows allow.
+    /// Sends body data, or queues it until the flow-control windows and the output have space.
     pub fn data(&mut self, stream: StreamId, data: Bytes) {
         let Some(open) = self.streams.get(stream) else {
             return;
@@ -55,7 +55,7 @@ impl Connection {
         }
     }
 
-    /// Ends an answer or a request after all of its data, with trailers or without.
+    /// Ends a request or response after its queued data, with optional trailers.
     pub fn finish(&mut self, stream: StreamId, trailers: Option<&Block>) {
         let Some(open) = self.streams.get(stream) else {
             return;
@@ -82,7 +82,7 @@ impl Connection {
         self.end(stream);
     }
 
-    /// Ends a stream without the rest of what belongs to it.
+    /// Resets a stream with `RST_STREAM`, and discards its queued data.
     pub fn reset(&mut self, stream: StreamId, reason: Reason) {
         if self.streams.get(stream).is_some() {
             let out = self.out.buffer();
@@ -91,12 +91,12 @@ impl Connection {
         }
     }
 
-    /// Data that waits for its turn or for a window, in bytes. [`Event::Sent`] tells when there is none any more.
+    /// Returns the size of a stream's send queue. [`Event::Sent`] reports when it becomes empty.
     pub fn queued_bytes(&mut self, stream: StreamId) -> usize {
         self.streams.get(stream).map_or(0, |open| open.queued_bytes)
     }
 
-    /// Releases data that came: the other side may send as much again.
+    /// Returns `bytes` of received data to the flow-control windows, so that the peer can send more.
     pub fn release(&mut self, stream: StreamId, bytes: usize) {
         self.release_number(stream, u32::try_from(bytes).unwrap_or(u32::MAX));
     }

@@ -1,4 +1,4 @@
-//! The client's side: requests go out, the heads of answers come in.
+//! The client side: sending requests and receiving response headers.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 
 use super::{Connection, Event, Side, Stop};
@@ -10,9 +10,9 @@ use crate::window::{self, ReceiveWindow, SendWindow};
 use crate::{Error, Options, Reason, StreamId};
 
 impl Connection {
-    /// The client's side of a connection on which nothing was sent yet. The preface and its settings wait in the output.
+    /// Creates the client side of a new connection, and queues the connection preface and its SETTINGS frame.
     ///
-    /// Of the options, those about windows and heads count. Servers may ping as they like.
+    /// Only the window sizes and the header size limit in `options` apply. The server's pings are not limited.
     ///
     /// ```
     /// use std::time::Duration;
@@ -24,7 +24,7 @@ impl Connection {
     /// let mut client = Connection::client(Options::default());
     /// let asked = client.open(&Block::post("/greet").with(":scheme", "http"), true);
     ///
-    /// // What a server answers: settings, and status 200 on stream 1.
+    /// // The server responds with its settings and status 200 on stream 1.
     /// let mut input = BytesMut::from(&b"\0\0\0\x04\0\0\0\0\0"[..]);
     /// input.extend_from_slice(b"\0\0\x01\x01\x05\0\0\0\x01\x88");
     /// let Some(Event::Head { stream, head, ends }) = client.next(&mut input, Duration::ZERO)? else {
@@ -42,8 +42,10 @@ impl Connection {
         Self::of(Side::Client, options)
     }
 
-    /// Sends the head of a request; with `ends` it is all of it. `None` if the server takes no more streams now: if
-    /// [`opens_later`](Self::opens_later), ask again when one of them is over.
+    /// Opens a stream and sends request headers. With `ends`, the request has no body.
+    ///
+    /// Returns `None` if no stream can be opened now. If [`opens_later`](Self::opens_later) is true, retry after a stream
+    /// has closed.
     pub fn open(&mut self, head: &Block, ends: bool) -> Option<StreamId> {
         if self.is_full() || !self.opens_later() {
             return None;
@@ -56,12 +58,13 @@ impl Connection {
         Some(id)
     }
 
-    /// Whether the server takes no more streams until one is over.
+    /// Returns whether the server's limit on concurrent streams is reached.
     pub fn is_full(&self) -> bool {
         self.streams.len() >= self.max_open
     }
 
-    /// Whether streams can still be opened, if not at once. Otherwise it takes a new connection.
+    /// Returns whether this client can still open streams, now or after one closes. It cannot after a shutdown, a
+    /// GOAWAY or an error, or when the stream IDs are exhausted. The caller then needs a new connection.
     pub fn opens_later(&self) -> bool {
         self.side == Side::Client
             && self.stop == Stop::No
@@ -70,12 +73,12 @@ impl Connection {
             && self.last < window::MAX_BYTES - 1
     }
 
-    /// Whether the other side has said how it wants to be spoken to, which is the first that it says.
+    /// Returns whether the peer's initial SETTINGS frame has arrived.
     pub fn is_greeted(&self) -> bool {
         self.phase == super::Phase::Settings
     }
 
-    /// Why the other side wants the connection to end, if it does.
+    /// Returns the error code of the peer's GOAWAY frame, if it has sent one.
     pub const fn farewell(&self) -> Option<Reason> {
         self.farewell
     }

@@ -2,10 +2,10 @@
 
 use super::table::number_of;
 
-/// An encoded header block: the head of a request or of an answer, or trailers.
+/// An encoded header block: request headers, response headers or trailers.
 ///
-/// It refers to the standard's table alone and leaves the receiver's as it is. So a block is encoded once, for any
-/// number of messages on any number of connections, whatever table size the other sides ask for.
+/// It uses only HPACK's static table, and leaves the receiver's dynamic table unchanged. A block can therefore be encoded
+/// once and sent on any number of streams and connections, whatever their table size.
 ///
 /// ```
 /// use varve_wire::hpack::Block;
@@ -20,7 +20,7 @@ pub struct Block {
 }
 
 impl Block {
-    /// The head of a response with this status code.
+    /// Creates response headers with this status code.
     pub fn response(status: u16) -> Self {
         // The codes that have a number of their own.
         let number = match status {
@@ -38,24 +38,24 @@ impl Block {
         }
     }
 
-    /// The head of a POST request for this path. `:scheme` has to follow, before all fields without a colon.
+    /// Creates the headers of a POST request for `path`. The caller must add `:scheme` before any regular header field.
     pub fn post(path: &str) -> Self {
         Self { bytes: vec![0x83] }.with(":path", path)
     }
 
-    /// Adds all fields of another block.
+    /// Appends all fields of `other`.
     #[must_use]
     pub fn and(mut self, other: &Self) -> Self {
         self.bytes.extend_from_slice(&other.bytes);
         self
     }
 
-    /// Trailers, without any field yet.
+    /// Creates empty trailers.
     pub fn trailers() -> Self {
         Self::default()
     }
 
-    /// Adds a field. The name has to be in lower case, and the value may not have line breaks.
+    /// Appends a header field. The name must be lowercase, and the value must not contain line breaks.
     #[must_use]
     pub fn with(mut self, name: &str, value: impl AsRef<[u8]>) -> Self {
         match number_of(name) {
@@ -69,7 +69,7 @@ impl Block {
         self
     }
 
-    /// The block as it travels.
+    /// Returns the encoded bytes.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes
     }

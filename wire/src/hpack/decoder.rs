@@ -14,9 +14,9 @@ use super::reader::Reader;
 use super::table::{Field, MAX_BYTES, Table};
 use crate::Error;
 
-/// Decodes the header blocks of one connection, in the order in which they come.
+/// Decodes the header blocks of one connection. They must be passed in the order in which they arrived.
 ///
-/// A field that the block names by number costs no copy, however long it is: a few bytes cannot fill the memory.
+/// Indexed fields share the table's memory, so a small block cannot cause large allocations (an HPACK bomb).
 ///
 /// ```
 /// use varve_wire::hpack::{Block, Decoder};
@@ -35,10 +35,11 @@ pub struct Decoder {
 }
 
 impl Decoder {
-    /// Gives the fields of a block to `take`, in order.
+    /// Decodes a block, and calls `take` with each field in order.
     ///
     /// # Errors
-    /// If the block is malformed. The connection cannot go on: both sides' tables differ from here on.
+    /// Returns an error if the block is malformed. The caller must then close the connection, because the two sides'
+    /// dynamic tables may differ.
     pub fn decode(&mut self, block: &[u8], mut take: impl FnMut(Field)) -> Result<(), Error> {
         let mut block = Reader(block);
         let mut has_begun = false;
@@ -70,7 +71,7 @@ impl Decoder {
         Ok(())
     }
 
-    /// Counts changes of the table. While it stays, a block that was decoded before has the same fields again.
+    /// Returns the number of changes to the dynamic table. While it is unchanged, a block decodes to the same fields.
     pub fn changes(&self) -> u64 {
         self.table.changes()
     }

@@ -8,9 +8,9 @@ use bytes::Bytes;
 /// A header field. Cloning shares its bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Field {
-    /// The name, in lower case.
+    /// The lowercase name.
     pub name: Bytes,
-    /// The value: any bytes.
+    /// The value, which can be arbitrary bytes.
     pub value: Bytes,
 }
 
@@ -18,7 +18,7 @@ impl Field {
     /// What the standard counts for a field beside its text.
     const OVERHEAD_BYTES: usize = 32;
 
-    /// The size that all limits count with (RFC 7541, section 4.1).
+    /// Returns the size that counts toward limits: the name, the value and 32 bytes (RFC 7541, section 4.1).
     pub fn size(&self) -> usize {
         self.name.len() + self.value.len() + Self::OVERHEAD_BYTES
     }
