@@ -20,7 +20,7 @@
 //! 3. Dropping a [`Server`] stops the member, and blocks until its ports and files are free.
 #![forbid(unsafe_code)]
 
-// The floors of the house: each may use what stands below it (`cargo xtask tidy` checks).
+// The modules form layers: each may use only lower ones (`cargo xtask tidy` checks).
 pub mod commands;
 mod embed;
 mod launch;

@@ -1,10 +1,10 @@
-//! The floors of the server: a room may use what stands below it, never what stands above.
+//! The layers of the server: a module may use only the modules below it.
 
 use super::Breach;
 
 const ROOT: &str = "server/src/";
 
-/// The rooms of `server/src`, from the top floor down. Each may use those after it.
+/// The modules of `server/src`, from the top layer down. Each may use those after it.
 const ROOMS: [&str; 20] = [
     "commands",
     "run",
@@ -32,13 +32,13 @@ pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {
     let Some(path) = file.strip_prefix(ROOT) else {
         return Vec::new();
     };
-    // Tests may look at anything, and the crate's face and binary stand above all rooms.
+    // Tests may use anything, and the crate root and the binary are above all layers.
     if path.ends_with("tests.rs") || path.contains("/tests/") || is_face(path) {
         return Vec::new();
     }
     let room = path.split(['/', '.']).next().unwrap_or_default();
     let Some(floor) = ROOMS.iter().position(|known| *known == room) else {
-        let what = "a room that the table of floors does not know (dev/xtask/src/tidy/floors.rs)";
+        let what = "this module is missing from the list of layers (dev/xtask/src/tidy/floors.rs)";
         return vec![Breach::new(file, 0, what)];
     };
     let mut breaches = Vec::new();
@@ -56,7 +56,7 @@ pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {
                 breaches.push(Breach::new(
                     file,
                     number,
-                    format!("{room} stands below {used} and may not use it"),
+                    format!("{room} is in a lower layer than {used} and may not use it"),
                 ));
             }
         }
