@@ -6,7 +6,7 @@
 //! commands, `failure` is how they end.
 //!
 //! # Not here
-//! Why the words are etcdctl's: scripts read them. Where they differ on purpose stands in the README.
+//! The output matches etcdctl's, because scripts parse it. `docs/guide/src/differences.md` lists the exceptions.
 mod access;
 mod care;
 mod child;
