@@ -10,6 +10,7 @@ use std::ops::Range;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use varve_backend::{Backend, Bucket, Direction, KeyRange};
+use varve_mvcc::{ReadView, Store};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
 use varve_proto::prost::Message as _;
@@ -67,8 +68,8 @@ pub struct Deleted {
     is_probably_gone: bool,
 }
 
-/// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it has the same value
-/// again. `analysis` must have the values of `prefix`.
+/// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it certainly has the
+/// same value again, or was never deleted. `analysis` must have the values of `prefix`.
 ///
 /// Returns how many deletions it has left out, because an entry before `indexes` had probably deleted their keys.
 pub fn deleted_keys<E: From<Error>>(
@@ -83,34 +84,34 @@ pub fn deleted_keys<E: From<Error>>(
         log,
         prefix,
         indexes,
+        last_state: analysis.last_state.as_ref().map(Store::read),
         left_out: Cell::new(0),
     };
     table.fill(analysis)?;
     let sees_all = table.indexes.end > log.outline.last_index();
-    let last_state = analysis.last_state.as_ref().map(varve_mvcc::Store::read);
     let view = table.backend.view();
     let rows = view.scan(DELETED, &KeyRange::all(), Direction::Forward);
     let mut rows = rows.map_err(Error::from)?;
     while let Some((_, row)) = rows.next().map_err(Error::from)? {
         let mut deleted = decode(row)?;
-        // The key's final absence proves a deletion only if nothing can have written the key since.
-        let is_last_write = table.get(&row_key(&deleted.key))?.as_ref() == Some(&deleted);
+        // The last state decides a deletion only if nothing can have written the key since.
+        let is_last_write = sees_all
+            && table.get(&row_key(&deleted.key))?.as_ref() == Some(&deleted)
+            && log.outline.reach(deleted.delete_index) >= analysis.last_index;
         // The state says nothing about an uncommitted deletion.
-        if let Some(state) = &last_state
+        let mut has_value = false;
+        if let Some(state) = &table.last_state
             && deleted.delete_index <= analysis.last_index
         {
             let current = state.get(&deleted.key).map_err(Error::from)?;
             deleted.exists = Some(current.is_some());
-            if current.is_some_and(|pair| pair.value == deleted.value) {
-                continue;
-            }
+            has_value = current.is_some_and(|pair| pair.value == deleted.value);
         }
-        let is_gone = deleted.exists == Some(false)
-            && sees_all
-            && is_last_write
-            && log.outline.reach(deleted.delete_index) >= analysis.last_index;
+        let is_gone = is_last_write && deleted.exists == Some(false);
         deleted.is_confirmed &= !deleted.may_exist || is_gone;
-        visit(deleted)?;
+        if !(has_value && (deleted.is_confirmed || is_last_write)) {
+            visit(deleted)?;
+        }
     }
     Ok(table.left_out.get())
 }
@@ -120,6 +121,7 @@ struct Table<'a> {
     log: &'a Log,
     prefix: &'a [u8],
     indexes: Range<u64>,
+    last_state: Option<ReadView>,
     left_out: Cell<u64>,
 }
 
@@ -163,9 +165,10 @@ impl Table<'_> {
         guard.end();
     }
 
-    fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) {
-        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
+    fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) -> Result<(), Error> {
         (live.delete_index, live.may_exist) = (index, !is_certain);
+        let earlier = self.earlier_loss(&live)?;
+        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
         let value = Bytes::from(live.encode_to_vec());
         if is_certain {
             guard.delete(LIVE, row.clone());
@@ -173,23 +176,48 @@ impl Table<'_> {
             guard.put(LIVE, row.clone(), value.clone());
         }
         if self.indexes.contains(&index) {
-            guard.put(DELETED, row, value);
+            let listed = earlier.map_or(value, |it| it.encode_to_vec().into());
+            guard.put(DELETED, row, listed);
         }
         guard.end();
+        Ok(())
+    }
+
+    /// The deletion to list instead of `latest`, if that is unconfirmed and the key still has its value.
+    fn earlier_loss(&self, latest: &Deleted) -> Result<Option<Deleted>, Error> {
+        let Some(state) = &self.last_state else {
+            return Ok(None);
+        };
+        let is_proven = latest.is_confirmed && !latest.may_exist;
+        if is_proven || (state.get(&latest.key)?).is_none_or(|pair| pair.value != latest.value) {
+            return Ok(None);
+        }
+        let earlier = self.backend.view().get(DELETED, &row_key(&latest.key))?;
+        let earlier = earlier.map(decode).transpose()?;
+        let earlier = earlier.filter(|it| it.put_index != latest.put_index);
+        Ok(earlier.map(|it| Deleted {
+            is_confirmed: false,
+            ..it
+        }))
     }
 
     /// Takes a deletion of a key that an earlier entry may have deleted already.
-    fn delete_if_present(&self, mut live: Deleted, index: u64, is_certain: bool) {
+    fn delete_if_present(
+        &self,
+        mut live: Deleted,
+        index: u64,
+        is_certain: bool,
+    ) -> Result<(), Error> {
         live.is_confirmed &= self.is_continuous(&live, index);
         let is_selected = self.indexes.contains(&index);
         let follows_unselected = live.may_exist && !self.indexes.contains(&live.delete_index);
         if live.may_exist && live.is_probably_gone {
             (self.left_out).update(|count| count + u64::from(is_selected && follows_unselected));
             let earlier = live.delete_index;
-            self.delete(live, earlier, is_certain);
+            self.delete(live, earlier, is_certain)
         } else {
             live.is_confirmed &= !follows_unselected;
-            self.delete(live, index, is_certain);
+            self.delete(live, index, is_certain)
         }
     }
 
@@ -218,7 +246,7 @@ impl Table<'_> {
             }
             known.put_index = live.and_then(|it| it.put_index.filter(|_| it.value == known.value));
             known.delete_revision = Some(change.revision);
-            self.delete(known, index, true);
+            self.delete(known, index, true)?;
         } else if !change.is_guess {
             self.put(&known);
         }
@@ -325,7 +353,7 @@ impl Table<'_> {
                     live.is_confirmed &= !live.may_exist;
                     live.may_exist = false;
                 }
-                self.delete_if_present(live, index, is_certain);
+                self.delete_if_present(live, index, is_certain)?;
             }
         }
         Ok(())
@@ -343,7 +371,7 @@ impl Table<'_> {
                     live.is_confirmed &= !live.may_exist;
                     (live.is_probably_gone, live.may_exist) = (true, false);
                 }
-                self.delete_if_present(live, index, false);
+                self.delete_if_present(live, index, false)?;
             }
         }
         Ok(())

@@ -93,6 +93,22 @@ fn a_put_that_only_looks_stale_leaves_the_value_unconfirmed() {
 }
 
 #[test]
+fn a_failed_request_does_not_hide_a_deletion() {
+    let recreated = [put("k", "lost"), delete_all(), put("k", "default")];
+    let failed_deletion = [&recreated[..], &[guarded("k", 99, None)]].concat();
+    assert_eq!(deleted_without_base(&failed_deletion, 1).0, "k=lost@3?");
+    let failed_put = [
+        put("k", "lost"),
+        guarded("k", 99, Some("retried")),
+        delete_all(),
+        put("k", "retried"),
+    ];
+    assert_eq!(deleted_without_base(&failed_put, 1).0, "k=retried@4?");
+    let restored = [put("k", "v"), delete_all(), put("k", "v")];
+    assert_eq!(deleted_without_base(&restored, 1).0, "");
+}
+
+#[test]
 fn an_uncommitted_deletion_is_listed_as_unconfirmed() {
     let mut disk = Disk::new();
     disk.save(&entries(1, 1, &[put("k", "v"), delete_all()]), 1);
