@@ -5,6 +5,7 @@
 use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
+use varve_mvcc::schema;
 use varve_state::directory::locate::{Kind, Located, locate};
 
 use super::args::{Cli, Diff};
@@ -26,6 +27,11 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
     );
     let inputs = [locate(&args.first)?, locate(&args.second)?];
     let is_wal = |input: &Located| matches!(input.kind, Kind::WalDir | Kind::WalSegment);
+    let applied = || {
+        inputs
+            .each_ref()
+            .map(|input| (!is_wal(input)).then(|| last_applied(cli, input))?)
+    };
     if let Some(input) = inputs.iter().find(|input| is_wal(input)) {
         ensure!(
             !args.is_keys_only(),
@@ -38,7 +44,7 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
                 .or_else(|| wal_of(input))
                 .ok_or_else(|| input.unexpected("a WAL"))
         });
-        return Ok(wal::run([first?, second?], args.json, console)? == Outcome::Equal);
+        return Ok(wal::run([first?, second?], applied(), args.json, console)? == Outcome::Equal);
     }
 
     let databases = databases(cli, args, console);
@@ -62,7 +68,7 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
             false
         }
     };
-    Ok(wal::run([first, second], args.json, console)? != Outcome::Different && is_equal)
+    Ok(wal::run([first, second], applied(), args.json, console)? != Outcome::Different && is_equal)
 }
 
 /// The WAL that is compared together with an input's database.
@@ -73,6 +79,24 @@ fn wal_of(input: &Located) -> Option<&PathBuf> {
         Kind::SnapDir => Some(&input.path).filter(|dir| wal::exists(dir)),
         _ => None,
     }
+}
+
+/// The index and term of the last entry that an input's database has applied. A term of 0 is unknown.
+fn last_applied(cli: &Cli, input: &Located) -> Option<(u64, u64)> {
+    let db = DbFile::locate_with_log(&input.path, cli.timeout, false).ok()?;
+    let read = db.look(|snapshot| {
+        let number = |name: &str| {
+            snapshot
+                .get(schema::META, name.as_bytes())
+                .map(records::number)
+        };
+        Ok((
+            number(schema::META_CONSISTENT_INDEX)?,
+            number(schema::META_TERM)?,
+        ))
+    });
+    let (index, term) = read.ok()?;
+    Some((index?, term.unwrap_or(0)))
 }
 
 fn databases(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<bool> {

@@ -322,6 +322,27 @@ fn fork_is_found_without_databases_and_in_single_segments() {
 }
 
 #[test]
+fn database_shows_that_the_last_entry_is_a_fork() {
+    let common = Committed(1, 1, 1, 10);
+    let scratch = wals(
+        &[common, Uncommitted(1, 2, 2)],
+        &[common, Committed(2, 2, 2, 1)],
+    );
+    let dir = scratch.path();
+    let mut member = Member::create(&dir.join("applied"), Kind::Btree);
+    member.put("k1", "v");
+    member.put("k2", "v");
+    member.close();
+    std::fs::rename(dir.join("applied/member/snap"), dir.join("a/member/snap")).unwrap();
+    let Run { code, err, .. } = diff(dir, WALS);
+    assert!(code == Some(0) && err.contains("do not show why"), "{err}");
+    for inputs in ["a b", "a b/member/wal"] {
+        let Run { code, out, err } = diff(dir, inputs);
+        assert!(code == Some(1) && out.contains("fork at index 2"), "{err}");
+    }
+}
+
+#[test]
 fn corrupt_wal_is_not_agreement() {
     let steps = [Committed(2, 1, 80, 100)];
     let scratch = wals(&steps, &steps);

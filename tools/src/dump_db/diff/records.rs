@@ -81,7 +81,6 @@ struct Side {
 
 impl Side {
     fn read(snapshot: &dyn Snapshot) -> varve_backend::Result<Self> {
-        let number = |value: Option<Bytes>| Some(u64::from_be_bytes(value?[..].try_into().ok()?));
         let object = |value: Option<Bytes>| serde_json::from_slice::<Json>(&value?).ok();
         let meta = |name: &str| snapshot.get(schema::META, name.as_bytes());
         let mut side = Self {
@@ -132,6 +131,10 @@ impl Side {
         side.is_fresh_restore &= side.applied <= members.count() as u64;
         Ok(side)
     }
+}
+
+pub(super) fn number(value: Option<Bytes>) -> Option<u64> {
+    Some(u64::from_be_bytes(value?[..].try_into().ok()?))
 }
 
 fn decode_record(bucket: Bucket, key: &[u8], value: &[u8]) -> Option<(Name, Record)> {

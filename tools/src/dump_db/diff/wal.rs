@@ -35,11 +35,22 @@ pub(super) fn exists(dir: &Path) -> bool {
     Wal::exists(&ReadOnlyFs::real(), dir).unwrap_or(true)
 }
 
-pub(super) fn run(paths: [&PathBuf; 2], json: bool, console: &mut Console<'_>) -> Result<Outcome> {
-    let sides = [
+/// `applied` has the index and term of each database's last entry, which is committed even if the WAL does not show it.
+pub(super) fn run(
+    paths: [&PathBuf; 2],
+    applied: [Option<(u64, u64)>; 2],
+    json: bool,
+    console: &mut Console<'_>,
+) -> Result<Outcome> {
+    let mut sides = [
         Side::open(paths[0], console)?,
         Side::open(paths[1], console)?,
     ];
+    for (side, applied) in sides.iter_mut().zip(applied) {
+        if let Some((index, term)) = applied {
+            side.log.confirm(index, term);
+        }
+    }
     let mut is_different = sides.iter().any(|side| !side.is_intact);
     let [first, second] = sides
         .each_ref()
@@ -77,7 +88,8 @@ pub(super) fn run(paths: [&PathBuf; 2], json: bool, console: &mut Console<'_>) -
             console.note(&format_args!("list the two branches with {first} and {second}"))?;
         }
         Some(tail) => console.note(&format_args!(
-            "entry {} differs ({} -> {}), which is expected after a leader change, because Raft replaces uncommitted entries",
+            "entry {} differs ({} -> {}), and these files do not show why: a leader change replaces uncommitted entries, \
+             but if both were applied, the WALs fork here",
             tail.index(),
             tail.describe(0),
             tail.describe(1)
