@@ -65,7 +65,12 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
     let wal = cli.wal_dir.as_ref().or(found.wal.as_ref());
     let known = wal.and_then(|wal| Wal::valid_snapshot_entries(&ReadOnlyFs::real(), wal).ok());
     let (mut is_good, mut count) = (true, 0);
-    for file in files(&found)? {
+    let (files, others) = files(&found)?;
+    for file in others.iter().filter(|it| cli.verify && may_be_backup(it)) {
+        let file = file.display();
+        console.warn(&format_args!("{file} was not checked; pass it by name"))?;
+    }
+    for file in files {
         let report = Report::of(&file, known.as_deref(), console);
         let shown = report.and_then(|(report, file)| report.show(cli, &file, console));
         is_good &= or_complain(shown, console)?;
@@ -100,17 +105,26 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
     Ok(is_good)
 }
 
-/// The files that a path stands for, oldest first.
-fn files(found: &Located) -> Result<Vec<PathBuf>> {
+/// The files that a path stands for, oldest first, and the others in their directory.
+fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
     let dir = match (found.kind, &found.snap) {
         (Kind::DataDir | Kind::MemberDir | Kind::SnapDir | Kind::WalDir, Some(snap)) => snap,
         (Kind::OtherDir, _) => &found.path,
-        _ => return Ok(vec![found.path.clone()]),
+        _ => return Ok((vec![found.path.clone()], Vec::new())),
     };
     let names = ReadOnlyFs::real().read_dir(dir);
-    let mut names = names.with_context(|| format!("failed to list {}", dir.display()))?;
-    names.retain(|name| name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX));
-    Ok(names.iter().map(|name| dir.join(name)).collect())
+    let names = names.with_context(|| format!("failed to list {}", dir.display()))?;
+    let is_snapshot =
+        |name: &&String| name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX);
+    let (snapshots, others): (Vec<_>, Vec<_>) = names.iter().partition(is_snapshot);
+    let paths = |names: Vec<&String>| names.iter().map(|name| dir.join(name)).collect();
+    Ok((paths(snapshots), paths(others)))
+}
+
+/// A member's own database is checked separately.
+fn may_be_backup(file: &Path) -> bool {
+    !file.ends_with(DB)
+        && locate(file).is_ok_and(|it| matches!(it.kind, Kind::Database | Kind::Packed(_)))
 }
 
 impl Report {

@@ -318,6 +318,17 @@ fn checks_and_restore_agree_on_directories() {
 }
 
 #[test]
+fn unchecked_backups_in_a_directory_are_reported() {
+    let scratch = member(Kind::Btree);
+    let dir = scratch.path();
+    fs::copy(dir.join("backup"), dir.join("monday.snap")).unwrap();
+    let Run { out, err, .. } = run(dir, CHECKS[2], ".");
+    assert_eq!(out, "OK: ./monday.snap\n");
+    assert_eq!(err, "warning: ./backup was not checked; pass it by name\n");
+    assert!(!run(dir, CHECKS[2], "data").err.contains("not checked"));
+}
+
+#[test]
 fn member_started_on_a_copied_snapshot_has_a_status() {
     let scratch = member(Kind::Btree);
     let dir = scratch.path();
