@@ -31,6 +31,16 @@ pub(super) async fn confirm(core: &Core, compared: &Comparison) -> Result<(), &'
             "this member's history began with a restore, and it may have the only copy of the restored data",
         );
     }
+    // Every record of a restore can be lost, but its revisions are in the database itself.
+    let own = compared.own.digest.revision;
+    if compared
+        .different()
+        .any(|(id, theirs)| compared.is_donor(id) && theirs.revision < own)
+    {
+        return Err(
+            "this member has a higher revision than the quorum, and may have the only copy of some writes",
+        );
+    }
     for donor in &donors {
         // One log can be applied to an empty database and to a restored one.
         if let Some((Overlap::EqualTo(_), theirs)) = logs::compare(core, donor).await

@@ -83,7 +83,7 @@ fn an_unconfirmed_donor_must_have_the_newest_and_the_compacted_keys() {
     }
 }
 
-fn put_row(database: &Path, bucket: Bucket, key: &'static [u8], value: &'static [u8]) {
+pub(super) fn put_row(database: &Path, bucket: Bucket, key: &'static [u8], value: &'static [u8]) {
     let mut batch = Batch::new();
     batch.put(bucket, key.into(), value.into());
     let engine = BtreeEngine::open_file(database).unwrap();

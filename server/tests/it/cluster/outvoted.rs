@@ -1,4 +1,7 @@
 //! A member that differs from a quorum restarts only if it can then be repaired.
+use varve_mvcc::schema::KEY;
+
+use super::donors::put_row;
 use super::group::{Group, wait_for};
 use super::old_members::{record, with_lineage};
 use super::operator::{alter, restore, save, value, wait_logged};
@@ -77,6 +80,23 @@ fn a_restored_member_keeps_its_data_after_its_files_are_purged() {
     group.restart(2);
     assert_alerts(&group, 2, "may have the only copy");
     assert_eq!(value(&group, 2, "account"), FORGED);
+}
+
+/// Like a member that etcd started on a restored database beside empty ones, once no file shows the restore.
+#[test]
+fn a_member_with_a_higher_revision_than_the_quorum_keeps_its_data() {
+    const ROW: &[u8] = b"\0\0\0\0\0\0\0\x0c_\0\0\0\0\0\0\0\0";
+    const KEY_VALUE: &[u8] = b"\n\x01k\x10\x0c\x18\x0c\x20\x01\x2a\x04only";
+    let mut group = cluster(3, &["--backend=btree"]);
+    group.seats[2].stop();
+    let database = group.seats[2].data_dir.join("member/snap/db");
+    put_row(&database, KEY, ROW, KEY_VALUE);
+    std::fs::remove_file(database.with_extension("sums")).unwrap();
+    std::fs::write(group.seats[2].log(), "").unwrap();
+    group.restart(2);
+    assert_alerts(&group, 2, "has a higher revision than the quorum");
+    assert_eq!(value(&group, 2, "k"), "only");
+    assert_eq!(starts(&group, 2), 1);
 }
 
 #[test]
