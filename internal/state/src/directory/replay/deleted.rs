@@ -28,7 +28,7 @@ use crate::error::StartError;
 
 /// The keys that may exist.
 const LIVE: Bucket = Bucket::new("live");
-/// The lease ID and row key of each leased key in [`LIVE`].
+/// The last possible put of each key with each lease, by lease ID and row key.
 const LEASED: Bucket = Bucket::new("leased");
 const DELETED: Bucket = Bucket::new("deleted");
 
@@ -66,6 +66,9 @@ pub struct Deleted {
     /// Whether the deletion was a lease's revocation, or the first write to require a revision.
     #[prost(bool, tag = "11")]
     is_probably_gone: bool,
+    /// The index of the oldest put that may be in effect, because all later ones may have failed.
+    #[prost(uint64, tag = "12")]
+    oldest_put: u64,
 }
 
 /// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it certainly has the
@@ -156,13 +159,27 @@ impl Table<'_> {
     }
 
     fn put(&self, live: &Deleted) {
-        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
-        if live.lease != 0 {
-            let leased = [&live.lease.to_be_bytes()[..], &row].concat();
-            guard.put(LEASED, leased.into(), Bytes::new());
+        self.attach(live);
+        self.write(LIVE, row_key(&live.key), live);
+    }
+
+    fn attach(&self, put: &Deleted) {
+        if put.lease != 0 {
+            let row = [&put.lease.to_be_bytes()[..], &row_key(&put.key)].concat();
+            self.write(LEASED, row.into(), put);
         }
-        guard.put(LIVE, row, live.encode_to_vec().into());
+    }
+
+    fn write(&self, bucket: Bucket, row: Bytes, value: &Deleted) {
+        let mut guard = self.backend.begin();
+        guard.put(bucket, row, value.encode_to_vec().into());
         guard.end();
+    }
+
+    /// Whether the key is known to have this value in the last state.
+    fn is_current(&self, put: &Deleted) -> Result<bool, Error> {
+        let pair = self.last_state.as_ref().map(|state| state.get(&put.key));
+        Ok((pair.transpose()?.flatten()).is_some_and(|pair| pair.value == put.value))
     }
 
     fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) -> Result<(), Error> {
@@ -185,11 +202,8 @@ impl Table<'_> {
 
     /// The deletion to list instead of `latest`, if that is unconfirmed and the key still has its value.
     fn earlier_loss(&self, latest: &Deleted) -> Result<Option<Deleted>, Error> {
-        let Some(state) = &self.last_state else {
-            return Ok(None);
-        };
         let is_proven = latest.is_confirmed && !latest.may_exist;
-        if is_proven || (state.get(&latest.key)?).is_none_or(|pair| pair.value != latest.value) {
+        if is_proven || !self.is_current(latest)? {
             return Ok(None);
         }
         let earlier = self.backend.view().get(DELETED, &row_key(&latest.key))?;
@@ -232,6 +246,7 @@ impl Table<'_> {
             is_confirmed: true,
             put_index: Some(index),
             stale_revision: change.revision - 1,
+            oldest_put: index,
             ..Deleted::default()
         };
         if change.is_delete {
@@ -294,22 +309,17 @@ impl Table<'_> {
             self.get(&row_key(&put.key))?,
             required_revision(guards, &put.key),
         );
-        let live = match (live, required) {
-            (None, _) if put.ignore_value => return Ok(()),
-            (Some(live), Some(0)) if !live.may_exist && self.is_continuous(&live, index) => {
-                return Ok(());
-            }
-            (Some(mut live), Some(revision)) if (1..=live.stale_revision).contains(&revision) => {
-                live.is_confirmed = false;
-                self.put(&live);
-                return Ok(());
-            }
-            (live, _) => live.unwrap_or_default(),
-        };
-        self.put(&Deleted {
+        if live.is_none() && put.ignore_value {
+            return Ok(());
+        }
+        let oldest_put = (live.as_ref())
+            .filter(|live| !is_certain && !live.is_probably_gone)
+            .map_or(index, |live| live.oldest_put);
+        let mut live = live.unwrap_or_default();
+        let new = Deleted {
             key: put.key.clone(),
             value: if put.ignore_value {
-                live.value
+                live.value.clone()
             } else {
                 put.value.clone()
             },
@@ -321,8 +331,24 @@ impl Table<'_> {
             is_confirmed: is_certain,
             put_index: Some(index),
             stale_revision: live.stale_revision.max(required.unwrap_or(0)),
+            oldest_put,
             ..Deleted::default()
-        });
+        };
+        let looks_failed = match required {
+            Some(0) => !live.may_exist && self.is_continuous(&live, index),
+            Some(revision) => (1..=live.stale_revision).contains(&revision),
+            None => false,
+        };
+        if !looks_failed {
+            self.put(&new);
+        } else if required != Some(0) || !live.is_confirmed {
+            live.is_confirmed = false;
+            self.attach(&Deleted {
+                oldest_put: live.oldest_put,
+                ..new
+            });
+            self.put(&live);
+        }
         Ok(())
     }
 
@@ -363,15 +389,30 @@ impl Table<'_> {
         let (view, id) = (self.backend.view(), lease.to_be_bytes());
         let range = KeyRange::from(Bytes::copy_from_slice(&id));
         let mut rows = view.scan(LEASED, &range, Direction::Forward)?;
-        while let Some((key, _)) = rows.next()?
+        while let Some((key, attached)) = rows.next()?
             && let Some(row) = key.strip_prefix(&id)
         {
-            if let Some(mut live) = self.get(row)?.filter(|live| live.lease == lease) {
+            let (Some(mut live), attached) = (self.get(row)?, decode(attached)?) else {
+                continue;
+            };
+            if live.lease == lease {
                 if !live.is_probably_gone {
                     live.is_confirmed &= !live.may_exist;
                     (live.is_probably_gone, live.may_exist) = (true, false);
                 }
                 self.delete_if_present(live, index, false)?;
+            } else if attached.oldest_put == live.oldest_put {
+                // If the guessed put failed, the key had this lease, and the value that was put with it.
+                let is_likelier = !live.is_probably_gone && !self.is_current(&live)?;
+                self.delete_if_present(live, index, false)?;
+                if is_likelier && self.indexes.contains(&index) {
+                    let listed = Deleted {
+                        is_confirmed: false,
+                        delete_index: index,
+                        ..attached
+                    };
+                    self.write(DELETED, row_key(&listed.key), &listed);
+                }
             }
         }
         Ok(())

@@ -109,6 +109,20 @@ fn a_failed_request_does_not_hide_a_deletion() {
 }
 
 #[test]
+fn a_failed_put_does_not_hide_a_lease_expiry() {
+    let found = |requests: &[InternalRaftRequest]| {
+        deleted_without_base(&[&[grant(7)], requests, &[revoke(7)]].concat(), 1).0
+    };
+    let (held, failed) = (leased("k", "held", 7), guarded("k", 99, Some("failed")));
+    assert_eq!(found(&[held.clone(), failed.clone()]), "k=held@5?");
+    let recreated = [put("k", "old"), delete_all(), held.clone(), failed.clone()];
+    assert_eq!(found(&recreated), "k=held@7?");
+    // The last state shows that this update succeeded.
+    assert_eq!(found(&[held.clone(), guarded("k", 3, Some("new"))]), "");
+    assert_eq!(found(&[held, put("k", "detached"), failed]), "");
+}
+
+#[test]
 fn an_uncommitted_deletion_is_listed_as_unconfirmed() {
     let mut disk = Disk::new();
     disk.save(&entries(1, 1, &[put("k", "v"), delete_all()]), 1);
