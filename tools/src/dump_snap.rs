@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_state::directory::layout::{DB, LSM, RECEIVED_DB_SUFFIX};
+use varve_state::directory::layout::{DB, DB_SIDECARS, LSM, RECEIVED_DB_SUFFIX};
 use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::Wal;
@@ -121,10 +121,10 @@ fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
     Ok((paths(snapshots), paths(others)))
 }
 
-/// A member's own database is checked separately.
+/// A failed backup can have any content, so only the names of a member's database files are exempt.
 fn may_be_backup(file: &Path) -> bool {
-    !file.ends_with(DB)
-        && locate(file).is_ok_and(|it| matches!(it.kind, Kind::Database | Kind::Packed(_)))
+    let mut own = [DB, LSM].into_iter().chain(DB_SIDECARS);
+    !own.any(|name| file.ends_with(name))
 }
 
 impl Report {

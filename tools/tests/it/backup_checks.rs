@@ -322,9 +322,13 @@ fn unchecked_backups_in_a_directory_are_reported() {
     let scratch = member(Kind::Btree);
     let dir = scratch.path();
     fs::copy(dir.join("backup"), dir.join("monday.snap")).unwrap();
+    fs::write(dir.join("empty.db"), "").unwrap();
     let Run { out, err, .. } = run(dir, CHECKS[2], ".");
     assert_eq!(out, "OK: ./monday.snap\n");
-    assert_eq!(err, "warning: ./backup was not checked; pass it by name\n");
+    for name in ["backup", "empty.db", "data"] {
+        let warning = format!("warning: ./{name} was not checked; pass it by name\n");
+        assert!(err.contains(&warning), "{err}");
+    }
     assert!(!run(dir, CHECKS[2], "data").err.contains("not checked"));
 }
 
