@@ -3,7 +3,7 @@
 //! Where an entry's changes are known, they give the value. Elsewhere, every put and deletion in a request counts as
 //! possible. Of the puts that compare a key with the same revision, only the first can have succeeded, which picks the
 //! right value for clients like Kubernetes. By the same rule, a key belongs to the first deletion that probably succeeded.
-//! Neither guess confirms a value.
+//! Neither guess confirms a value, or rules out a lease: a key may have any lease that it got since its last certain write.
 use std::cell::Cell;
 use std::ops::Range;
 
@@ -31,6 +31,9 @@ const LIVE: Bucket = Bucket::new("live");
 /// The last possible put of each key with each lease, by lease ID and row key.
 const LEASED: Bucket = Bucket::new("leased");
 const DELETED: Bucket = Bucket::new("deleted");
+
+/// The ID in [`LEASED`] of puts that keep a lease which is not known. No lease has this ID.
+const ANY_LEASE: i64 = 0;
 
 /// A longer key is cut to this length and followed by its digest.
 const MAX_ROW_KEY_BYTES: usize = 1024;
@@ -165,9 +168,13 @@ impl Table<'_> {
 
     fn attach(&self, put: &Deleted) {
         if put.lease != 0 {
-            let row = [&put.lease.to_be_bytes()[..], &row_key(&put.key)].concat();
-            self.write(LEASED, row.into(), put);
+            self.attach_to(put.lease, put);
         }
+    }
+
+    fn attach_to(&self, lease: i64, put: &Deleted) {
+        let row = [&lease.to_be_bytes()[..], &row_key(&put.key)].concat();
+        self.write(LEASED, row.into(), put);
     }
 
     fn write(&self, bucket: Bucket, row: Bytes, value: &Deleted) {
@@ -253,6 +260,7 @@ impl Table<'_> {
             let live = self.get(&row_key(&known.key))?;
             if change.is_guess {
                 // This only supplies a value. The entry's request then counts as a possible deletion.
+                known.oldest_put = live.as_ref().map_or(index, |it| it.oldest_put);
                 if live.is_none_or(|it| it.value != known.value || it.lease != known.lease) {
                     (known.is_confirmed, known.put_index, known.stale_revision) = (false, None, 0);
                     self.put(&known);
@@ -273,8 +281,9 @@ impl Table<'_> {
         let (Some(asked), index) = (v3_in(entry), entry.index) else {
             return Ok(());
         };
-        if let Some(lease) = revoked_lease(&asked.request) {
-            return self.revoke(lease, index);
+        if let Some(lease) = revoked_lease(&asked.request).filter(|it| *it != ANY_LEASE) {
+            self.revoke(lease, lease, index)?;
+            return self.revoke(lease, ANY_LEASE, index);
         }
         let txn = as_txn(&asked.request);
         for level in txn.iter().flat_map(FlatTxn::levels) {
@@ -313,7 +322,7 @@ impl Table<'_> {
             return Ok(());
         }
         let oldest_put = (live.as_ref())
-            .filter(|live| !is_certain && !live.is_probably_gone)
+            .filter(|_| !is_certain)
             .map_or(index, |live| live.oldest_put);
         let mut live = live.unwrap_or_default();
         let new = Deleted {
@@ -334,6 +343,9 @@ impl Table<'_> {
             oldest_put,
             ..Deleted::default()
         };
+        if put.ignore_lease && !live.is_confirmed {
+            self.attach_to(ANY_LEASE, &new);
+        }
         let looks_failed = match required {
             Some(0) => !live.may_exist && self.is_continuous(&live, index),
             Some(revision) => (1..=live.stale_revision).contains(&revision),
@@ -343,10 +355,7 @@ impl Table<'_> {
             self.put(&new);
         } else if required != Some(0) || !live.is_confirmed {
             live.is_confirmed = false;
-            self.attach(&Deleted {
-                oldest_put: live.oldest_put,
-                ..new
-            });
+            self.attach(&new);
             self.put(&live);
         }
         Ok(())
@@ -385,8 +394,10 @@ impl Table<'_> {
         Ok(())
     }
 
-    fn revoke(&self, lease: i64, index: u64) -> Result<(), Error> {
-        let (view, id) = (self.backend.view(), lease.to_be_bytes());
+    /// Takes the revocation of `lease` for the keys that [`LEASED`] has under `id`.
+    fn revoke(&self, lease: i64, id: i64, index: u64) -> Result<(), Error> {
+        let is_own_id = id == lease;
+        let (view, id) = (self.backend.view(), id.to_be_bytes());
         let range = KeyRange::from(Bytes::copy_from_slice(&id));
         let mut rows = view.scan(LEASED, &range, Direction::Forward)?;
         while let Some((key, attached)) = rows.next()?
@@ -395,13 +406,13 @@ impl Table<'_> {
             let (Some(mut live), attached) = (self.get(row)?, decode(attached)?) else {
                 continue;
             };
-            if live.lease == lease {
+            if live.lease == lease && is_own_id {
                 if !live.is_probably_gone {
                     live.is_confirmed &= !live.may_exist;
                     (live.is_probably_gone, live.may_exist) = (true, false);
                 }
                 self.delete_if_present(live, index, false)?;
-            } else if attached.oldest_put == live.oldest_put {
+            } else if live.lease != lease && attached.oldest_put == live.oldest_put {
                 // If the guessed put failed, the key had this lease, and the value that was put with it.
                 let is_likelier = !live.is_probably_gone && !self.is_current(&live)?;
                 self.delete_if_present(live, index, false)?;
@@ -409,6 +420,7 @@ impl Table<'_> {
                     let listed = Deleted {
                         is_confirmed: false,
                         delete_index: index,
+                        lease,
                         ..attached
                     };
                     self.write(DELETED, row_key(&listed.key), &listed);

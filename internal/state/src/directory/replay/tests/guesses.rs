@@ -7,6 +7,20 @@ pub(super) fn leased(key: &str, value: &str, lease: i64) -> InternalRaftRequest 
     request
 }
 
+/// A guarded put with a lease.
+pub(super) fn claim(key: &str, revision: i64, value: &str, lease: i64) -> InternalRaftRequest {
+    let mut request = guarded(key, revision, Some(value));
+    let put = leased(key, value, lease).put;
+    request.txn.as_mut().unwrap().success[0].request = put.map(Request::RequestPut);
+    request
+}
+
+pub(super) fn keeping_lease(key: &str, value: &str) -> InternalRaftRequest {
+    let mut request = put(key, value);
+    request.put.as_mut().unwrap().ignore_lease = true;
+    request
+}
+
 pub(super) fn grant(id: i64) -> InternalRaftRequest {
     InternalRaftRequest {
         lease_grant: Some(LeaseGrantRequest { id, ttl: 9 }),
@@ -120,6 +134,24 @@ fn a_failed_put_does_not_hide_a_lease_expiry() {
     // The last state shows that this update succeeded.
     assert_eq!(found(&[held.clone(), guarded("k", 3, Some("new"))]), "");
     assert_eq!(found(&[held, put("k", "detached"), failed]), "");
+}
+
+#[test]
+fn only_a_certain_write_rules_out_a_lease() {
+    let mut requests = [7, 8, 9, 10].map(grant).to_vec();
+    requests.push(claim("k", 0, "holder", 7));
+    for lease in [8, 9] {
+        requests.extend([claim("k", 0, "loser", lease), revoke(lease)]);
+    }
+    requests.extend([claim("k", 0, "loser", 10), revoke(7)]);
+    assert_eq!(deleted_without_base(&requests, 12).0, "k=holder@12?");
+
+    let (before, after) = ([grant(7), leased("k", "old", 7)], put("0", "last"));
+    let kept = [keeping_lease("k", "new"), revoke(7), after, compact(5)];
+    let all = entries(1, 1, &[&before[..], &kept].concat());
+    let disk = Disk::with(&all[2..]);
+    let database = disk.database(Role::Member, &all);
+    assert_eq!(deleted(&disk, Some(&database), 1).0, "k=new@4?");
 }
 
 #[test]

@@ -1,11 +1,14 @@
 //! Compares everything that is reported as certain with a replay from the cluster's creation.
-use super::guesses::{delete_all, grant, leased, revoke};
+use std::collections::BTreeMap;
+
+use super::guesses::{claim, delete_all, grant, keeping_lease, leased, revoke};
 use super::*;
 
 const ENTRIES: usize = 36;
 
 /// Writes to three keys, with leases, alarms, compactions, and repetitions of earlier runs of requests.
-fn workload(seed: u64) -> Vec<Entry> {
+/// `contends` adds clients that compete for the keys with their leases.
+fn workload(seed: u64, contends: bool) -> Vec<Entry> {
     let mut state = seed;
     let mut random = |bound: usize| {
         state = (state.wrapping_mul(6_364_136_223_846_793_005)).wrapping_add(1);
@@ -26,6 +29,16 @@ fn workload(seed: u64) -> Vec<Entry> {
         let current = view.get(key.as_bytes()).unwrap();
         let current = current.map_or(0, |pair| pair.mod_revision);
         let required = [current, current, current, current - 1, current + 1, 0][random(6)];
+        if contends && random(3) > 0 {
+            let other = [7, 8, 9][random(3)];
+            requests.push(match random(8) {
+                0..=2 => claim(key, [0, required][random(2)], value, other),
+                3 => keeping_lease(key, value),
+                4 | 5 => grant(other),
+                _ => revoke(other),
+            });
+            continue;
+        }
         // Two of three seeds have only the requests of Kubernetes.
         match random(if seed.is_multiple_of(3) { 21 } else { 15 }) {
             0..=5 => requests.push(guarded(key, required, Some(value))),
@@ -70,7 +83,7 @@ fn effects(disk: &Disk, database: Option<&Stored>) -> Vec<(Outcome, Vec<Change>)
 fn certain_outcomes_and_confirmed_values_are_true() {
     let (mut certain, mut confirmed) = (0, 0);
     for seed in 0..60 {
-        let all = workload(seed);
+        let all = workload(seed, false);
         let truth = effects(&Disk::with(&all), None);
         let database = Disk::new().database(Role::Member, &all);
         for first in (1..ENTRIES)
@@ -126,4 +139,63 @@ fn certain_outcomes_and_confirmed_values_are_true() {
         }
     }
     assert!(certain > 500 && confirmed > 30, "{certain} {confirmed}");
+}
+
+/// The last true deletion of each key in `selected`, and the index of the put whose value it deleted.
+fn last_deletions(
+    truth: &[(Outcome, Vec<Change>)],
+    selected: &std::ops::Range<u64>,
+) -> BTreeMap<Bytes, (Bytes, u64)> {
+    let (mut puts, mut deletions) = (BTreeMap::new(), BTreeMap::new());
+    for (outcome, changes) in truth {
+        for change in changes {
+            if !change.is_delete {
+                puts.insert(change.key.clone(), outcome.index);
+            } else if selected.contains(&outcome.index) {
+                let value = change.value.clone().unwrap();
+                deletions.insert(change.key.clone(), (value, puts[&change.key]));
+            }
+        }
+    }
+    deletions
+}
+
+#[test]
+fn every_lost_value_is_listed_or_counted() {
+    let mut checked = 0;
+    for seed in 0..60 {
+        let mut all = workload(seed, true);
+        let complete = Disk::with(&all);
+        let store = complete.analyze(None, None).unwrap().1.last_state.unwrap();
+        let (truth, state) = (effects(&complete, None), store.read());
+        let revision = state.revision() - i64::from(seed.is_multiple_of(5)) * 3;
+        all.extend(entries(1, all[ENTRIES - 1].index + 1, &[compact(revision)]));
+        let database = Disk::new().database(Role::Member, &all);
+        let first = [1, 6, 12][usize::try_from(seed / 3 % 3).unwrap()];
+        let (disk, start) = (Disk::with(&all[first..]), all[first].index);
+        let losses = truth.iter().skip(first);
+        let losses = losses.filter(|(_, changes)| changes.iter().any(|it| it.is_delete));
+        let around = losses.flat_map(|(at, _)| [at.index..u64::MAX, start..at.index + 1]);
+        for selected in around.chain(std::iter::once(start..u64::MAX)) {
+            let what = format!("seed {seed}, entries {selected:?}");
+            let mut missing = last_deletions(&truth, &selected);
+            let copy = database.duplicate(&disk.scratch).unwrap();
+            let (log, mut analysis) = disk.analyze(None, Some(&copy)).unwrap();
+            let check = |it: Deleted| {
+                let value = missing.remove(&it.key).map(|(value, _)| value);
+                let is_true = value.as_ref() == Some(&it.value);
+                assert!(is_true || !it.is_confirmed, "{what}: {it:?}");
+                checked += u32::from(value.is_some());
+                Ok::<_, Error>(())
+            };
+            let selection = (&b""[..], selected);
+            let left_out = deleted_keys(&log, &disk.scratch, &mut analysis, selection, check);
+            missing.retain(|key, (value, put)| {
+                *put >= start && state.get(key).unwrap().is_none_or(|it| it.value != *value)
+            });
+            let left_out = usize::try_from(left_out.unwrap()).unwrap();
+            assert!(missing.len() <= left_out, "{what}: {missing:?}");
+        }
+    }
+    assert!(checked > 100, "{checked}");
 }
