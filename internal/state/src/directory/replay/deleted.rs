@@ -3,13 +3,14 @@
 //! Where an entry's changes are known, they give the value. Elsewhere, every put and deletion in a request counts as
 //! possible. Of the puts that compare a key with the same revision, only the first can have succeeded, which picks the
 //! right value for clients like Kubernetes. By the same rule, a key belongs to the first deletion that probably succeeded.
-//! Neither guess confirms a value.
+//! Neither guess confirms a value, or rules out a lease: a key may have any lease that it got since its last certain write.
 use std::cell::Cell;
 use std::ops::Range;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use varve_backend::{Backend, Bucket, Direction, KeyRange};
+use varve_mvcc::{ReadView, Store};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
 use varve_proto::prost::Message as _;
@@ -27,9 +28,12 @@ use crate::error::StartError;
 
 /// The keys that may exist.
 const LIVE: Bucket = Bucket::new("live");
-/// The lease ID and row key of each leased key in [`LIVE`].
+/// The last possible put of each key with each lease, by lease ID and row key.
 const LEASED: Bucket = Bucket::new("leased");
 const DELETED: Bucket = Bucket::new("deleted");
+
+/// The ID in [`LEASED`] of puts that keep a lease which is not known. No lease has this ID.
+const ANY_LEASE: i64 = 0;
 
 /// A longer key is cut to this length and followed by its digest.
 const MAX_ROW_KEY_BYTES: usize = 1024;
@@ -65,10 +69,13 @@ pub struct Deleted {
     /// Whether the deletion was a lease's revocation, or the first write to require a revision.
     #[prost(bool, tag = "11")]
     is_probably_gone: bool,
+    /// The index of the oldest put that may be in effect, because all later ones may have failed.
+    #[prost(uint64, tag = "12")]
+    oldest_put: u64,
 }
 
-/// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it has the same value
-/// again. `analysis` must have the values of `prefix`.
+/// Calls `visit` in key order for each key with `prefix` that an entry in `indexes` deleted, unless it certainly has the
+/// same value again, or was never deleted. `analysis` must have the values of `prefix`.
 ///
 /// Returns how many deletions it has left out, because an entry before `indexes` had probably deleted their keys.
 pub fn deleted_keys<E: From<Error>>(
@@ -83,34 +90,34 @@ pub fn deleted_keys<E: From<Error>>(
         log,
         prefix,
         indexes,
+        last_state: analysis.last_state.as_ref().map(Store::read),
         left_out: Cell::new(0),
     };
     table.fill(analysis)?;
     let sees_all = table.indexes.end > log.outline.last_index();
-    let last_state = analysis.last_state.as_ref().map(varve_mvcc::Store::read);
     let view = table.backend.view();
     let rows = view.scan(DELETED, &KeyRange::all(), Direction::Forward);
     let mut rows = rows.map_err(Error::from)?;
     while let Some((_, row)) = rows.next().map_err(Error::from)? {
         let mut deleted = decode(row)?;
-        // The key's final absence proves a deletion only if nothing can have written the key since.
-        let is_last_write = table.get(&row_key(&deleted.key))?.as_ref() == Some(&deleted);
+        // The last state decides a deletion only if nothing can have written the key since.
+        let is_last_write = sees_all
+            && table.get(&row_key(&deleted.key))?.as_ref() == Some(&deleted)
+            && log.outline.reach(deleted.delete_index) >= analysis.last_index;
         // The state says nothing about an uncommitted deletion.
-        if let Some(state) = &last_state
+        let mut has_value = false;
+        if let Some(state) = &table.last_state
             && deleted.delete_index <= analysis.last_index
         {
             let current = state.get(&deleted.key).map_err(Error::from)?;
             deleted.exists = Some(current.is_some());
-            if current.is_some_and(|pair| pair.value == deleted.value) {
-                continue;
-            }
+            has_value = current.is_some_and(|pair| pair.value == deleted.value);
         }
-        let is_gone = deleted.exists == Some(false)
-            && sees_all
-            && is_last_write
-            && log.outline.reach(deleted.delete_index) >= analysis.last_index;
+        let is_gone = is_last_write && deleted.exists == Some(false);
         deleted.is_confirmed &= !deleted.may_exist || is_gone;
-        visit(deleted)?;
+        if !(has_value && (deleted.is_confirmed || is_last_write)) {
+            visit(deleted)?;
+        }
     }
     Ok(table.left_out.get())
 }
@@ -120,6 +127,7 @@ struct Table<'a> {
     log: &'a Log,
     prefix: &'a [u8],
     indexes: Range<u64>,
+    last_state: Option<ReadView>,
     left_out: Cell<u64>,
 }
 
@@ -154,18 +162,37 @@ impl Table<'_> {
     }
 
     fn put(&self, live: &Deleted) {
-        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
-        if live.lease != 0 {
-            let leased = [&live.lease.to_be_bytes()[..], &row].concat();
-            guard.put(LEASED, leased.into(), Bytes::new());
+        self.attach(live);
+        self.write(LIVE, row_key(&live.key), live);
+    }
+
+    fn attach(&self, put: &Deleted) {
+        if put.lease != 0 {
+            self.attach_to(put.lease, put);
         }
-        guard.put(LIVE, row, live.encode_to_vec().into());
+    }
+
+    fn attach_to(&self, lease: i64, put: &Deleted) {
+        let row = [&lease.to_be_bytes()[..], &row_key(&put.key)].concat();
+        self.write(LEASED, row.into(), put);
+    }
+
+    fn write(&self, bucket: Bucket, row: Bytes, value: &Deleted) {
+        let mut guard = self.backend.begin();
+        guard.put(bucket, row, value.encode_to_vec().into());
         guard.end();
     }
 
-    fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) {
-        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
+    /// Whether the key is known to have this value in the last state.
+    fn is_current(&self, put: &Deleted) -> Result<bool, Error> {
+        let pair = self.last_state.as_ref().map(|state| state.get(&put.key));
+        Ok((pair.transpose()?.flatten()).is_some_and(|pair| pair.value == put.value))
+    }
+
+    fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) -> Result<(), Error> {
         (live.delete_index, live.may_exist) = (index, !is_certain);
+        let earlier = self.earlier_loss(&live)?;
+        let (mut guard, row) = (self.backend.begin(), row_key(&live.key));
         let value = Bytes::from(live.encode_to_vec());
         if is_certain {
             guard.delete(LIVE, row.clone());
@@ -173,23 +200,45 @@ impl Table<'_> {
             guard.put(LIVE, row.clone(), value.clone());
         }
         if self.indexes.contains(&index) {
-            guard.put(DELETED, row, value);
+            let listed = earlier.map_or(value, |it| it.encode_to_vec().into());
+            guard.put(DELETED, row, listed);
         }
         guard.end();
+        Ok(())
+    }
+
+    /// The deletion to list instead of `latest`, if that is unconfirmed and the key still has its value.
+    fn earlier_loss(&self, latest: &Deleted) -> Result<Option<Deleted>, Error> {
+        let is_proven = latest.is_confirmed && !latest.may_exist;
+        if is_proven || !self.is_current(latest)? {
+            return Ok(None);
+        }
+        let earlier = self.backend.view().get(DELETED, &row_key(&latest.key))?;
+        let earlier = earlier.map(decode).transpose()?;
+        let earlier = earlier.filter(|it| it.put_index != latest.put_index);
+        Ok(earlier.map(|it| Deleted {
+            is_confirmed: false,
+            ..it
+        }))
     }
 
     /// Takes a deletion of a key that an earlier entry may have deleted already.
-    fn delete_if_present(&self, mut live: Deleted, index: u64, is_certain: bool) {
+    fn delete_if_present(
+        &self,
+        mut live: Deleted,
+        index: u64,
+        is_certain: bool,
+    ) -> Result<(), Error> {
         live.is_confirmed &= self.is_continuous(&live, index);
         let is_selected = self.indexes.contains(&index);
         let follows_unselected = live.may_exist && !self.indexes.contains(&live.delete_index);
         if live.may_exist && live.is_probably_gone {
             (self.left_out).update(|count| count + u64::from(is_selected && follows_unselected));
             let earlier = live.delete_index;
-            self.delete(live, earlier, is_certain);
+            self.delete(live, earlier, is_certain)
         } else {
             live.is_confirmed &= !follows_unselected;
-            self.delete(live, index, is_certain);
+            self.delete(live, index, is_certain)
         }
     }
 
@@ -204,12 +253,14 @@ impl Table<'_> {
             is_confirmed: true,
             put_index: Some(index),
             stale_revision: change.revision - 1,
+            oldest_put: index,
             ..Deleted::default()
         };
         if change.is_delete {
             let live = self.get(&row_key(&known.key))?;
             if change.is_guess {
                 // This only supplies a value. The entry's request then counts as a possible deletion.
+                known.oldest_put = live.as_ref().map_or(index, |it| it.oldest_put);
                 if live.is_none_or(|it| it.value != known.value || it.lease != known.lease) {
                     (known.is_confirmed, known.put_index, known.stale_revision) = (false, None, 0);
                     self.put(&known);
@@ -218,7 +269,7 @@ impl Table<'_> {
             }
             known.put_index = live.and_then(|it| it.put_index.filter(|_| it.value == known.value));
             known.delete_revision = Some(change.revision);
-            self.delete(known, index, true);
+            self.delete(known, index, true)?;
         } else if !change.is_guess {
             self.put(&known);
         }
@@ -230,8 +281,9 @@ impl Table<'_> {
         let (Some(asked), index) = (v3_in(entry), entry.index) else {
             return Ok(());
         };
-        if let Some(lease) = revoked_lease(&asked.request) {
-            return self.revoke(lease, index);
+        if let Some(lease) = revoked_lease(&asked.request).filter(|it| *it != ANY_LEASE) {
+            self.revoke(lease, lease, index)?;
+            return self.revoke(lease, ANY_LEASE, index);
         }
         let txn = as_txn(&asked.request);
         for level in txn.iter().flat_map(FlatTxn::levels) {
@@ -266,22 +318,17 @@ impl Table<'_> {
             self.get(&row_key(&put.key))?,
             required_revision(guards, &put.key),
         );
-        let live = match (live, required) {
-            (None, _) if put.ignore_value => return Ok(()),
-            (Some(live), Some(0)) if !live.may_exist && self.is_continuous(&live, index) => {
-                return Ok(());
-            }
-            (Some(mut live), Some(revision)) if (1..=live.stale_revision).contains(&revision) => {
-                live.is_confirmed = false;
-                self.put(&live);
-                return Ok(());
-            }
-            (live, _) => live.unwrap_or_default(),
-        };
-        self.put(&Deleted {
+        if live.is_none() && put.ignore_value {
+            return Ok(());
+        }
+        let oldest_put = (live.as_ref())
+            .filter(|_| !is_certain)
+            .map_or(index, |live| live.oldest_put);
+        let mut live = live.unwrap_or_default();
+        let new = Deleted {
             key: put.key.clone(),
             value: if put.ignore_value {
-                live.value
+                live.value.clone()
             } else {
                 put.value.clone()
             },
@@ -293,8 +340,24 @@ impl Table<'_> {
             is_confirmed: is_certain,
             put_index: Some(index),
             stale_revision: live.stale_revision.max(required.unwrap_or(0)),
+            oldest_put,
             ..Deleted::default()
-        });
+        };
+        if put.ignore_lease && !live.is_confirmed {
+            self.attach_to(ANY_LEASE, &new);
+        }
+        let looks_failed = match required {
+            Some(0) => !live.may_exist && self.is_continuous(&live, index),
+            Some(revision) => (1..=live.stale_revision).contains(&revision),
+            None => false,
+        };
+        if !looks_failed {
+            self.put(&new);
+        } else if required != Some(0) || !live.is_confirmed {
+            live.is_confirmed = false;
+            self.attach(&new);
+            self.put(&live);
+        }
         Ok(())
     }
 
@@ -325,25 +388,43 @@ impl Table<'_> {
                     live.is_confirmed &= !live.may_exist;
                     live.may_exist = false;
                 }
-                self.delete_if_present(live, index, is_certain);
+                self.delete_if_present(live, index, is_certain)?;
             }
         }
         Ok(())
     }
 
-    fn revoke(&self, lease: i64, index: u64) -> Result<(), Error> {
-        let (view, id) = (self.backend.view(), lease.to_be_bytes());
+    /// Takes the revocation of `lease` for the keys that [`LEASED`] has under `id`.
+    fn revoke(&self, lease: i64, id: i64, index: u64) -> Result<(), Error> {
+        let is_own_id = id == lease;
+        let (view, id) = (self.backend.view(), id.to_be_bytes());
         let range = KeyRange::from(Bytes::copy_from_slice(&id));
         let mut rows = view.scan(LEASED, &range, Direction::Forward)?;
-        while let Some((key, _)) = rows.next()?
+        while let Some((key, attached)) = rows.next()?
             && let Some(row) = key.strip_prefix(&id)
         {
-            if let Some(mut live) = self.get(row)?.filter(|live| live.lease == lease) {
+            let (Some(mut live), attached) = (self.get(row)?, decode(attached)?) else {
+                continue;
+            };
+            if live.lease == lease && is_own_id {
                 if !live.is_probably_gone {
                     live.is_confirmed &= !live.may_exist;
                     (live.is_probably_gone, live.may_exist) = (true, false);
                 }
-                self.delete_if_present(live, index, false);
+                self.delete_if_present(live, index, false)?;
+            } else if live.lease != lease && attached.oldest_put == live.oldest_put {
+                // If the guessed put failed, the key had this lease, and the value that was put with it.
+                let is_likelier = !live.is_probably_gone && !self.is_current(&live)?;
+                self.delete_if_present(live, index, false)?;
+                if is_likelier && self.indexes.contains(&index) {
+                    let listed = Deleted {
+                        is_confirmed: false,
+                        delete_index: index,
+                        lease,
+                        ..attached
+                    };
+                    self.write(DELETED, row_key(&listed.key), &listed);
+                }
             }
         }
         Ok(())
