@@ -1,10 +1,10 @@
 //! Keeps paths pointing at the same files after the working directory or a symbolic link changes.
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use crate::fs::{DynFs, File, Fs, Metadata, OpenOptions};
+use crate::real::file_stat::FileStat;
 
 /// Returns a file system on which `path` is unaffected by later changes of the working directory.
 ///
@@ -71,7 +71,7 @@ struct Pin {
 impl Pin {
     fn check(&self) -> io::Result<()> {
         for (path, known) in &self.watched {
-            let is_same = match path.metadata().map(|found| (found.dev(), found.ino())) {
+            let is_same = match FileStat::at(path).map(|found| (found.device, found.inode)) {
                 Ok(found) => *known.get_or_init(|| found) == found,
                 Err(error) if error.kind() == io::ErrorKind::NotFound => known.get().is_none(),
                 Err(error) => return Err(error),

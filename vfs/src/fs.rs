@@ -14,6 +14,17 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+/// A 32-bit address space is too small. Windows can neither map beyond the end of a file nor shorten a mapped one, and on
+/// some Unix systems a map does not see later writes.
+const MAPS_FILES: bool = cfg!(all(
+    target_pointer_width = "64",
+    any(
+        target_os = "linux",
+        target_os = "android",
+        target_vendor = "apple"
+    )
+));
+
 /// Options for opening a file, with the semantics of `open(2)`.
 ///
 /// ```
@@ -35,7 +46,7 @@ pub struct OpenOptions {
     pub create_new: bool,
     /// Truncate an existing file to zero length.
     pub truncate: bool,
-    /// Permission bits of a file created by this call, before the umask.
+    /// Permission bits of a file created by this call, before the umask. Windows ignores them.
     pub mode: u32,
 }
 
@@ -91,7 +102,7 @@ impl OpenOptions {
     }
 }
 
-/// The type of a file lock. etcd uses both on Linux. On macOS, both are `flock`.
+/// The type of a file lock. etcd uses both on Linux. On other systems, both are the same lock.
 ///
 /// ```
 /// # let scratch = tempfile::tempdir().unwrap();
@@ -117,7 +128,7 @@ pub struct Metadata {
     pub len_bytes: u64,
     /// Whether the path is a directory.
     pub is_dir: bool,
-    /// The lower nine permission bits. The simulated disk applies no umask.
+    /// The lower nine permission bits. The simulated disk applies no umask. Windows reports only whether it is read-only.
     pub mode: u32,
 }
 
@@ -158,14 +169,22 @@ pub trait File: Send + Sync + Debug {
     /// releases the lock.
     fn try_lock(&self, kind: LockKind) -> io::Result<()>;
 
+    /// Acquires the shared form of [`LockKind::Flock`], or fails with `WouldBlock` if another handle holds the exclusive
+    /// form. The handle may be read-only. The default implementation acquires the exclusive form.
+    fn try_lock_shared(&self) -> io::Result<()> {
+        self.try_lock(LockKind::Flock)
+    }
+
     /// The underlying OS file, if any.
     fn as_real(&self) -> Option<&std::fs::File> {
         None
     }
 
     /// The underlying OS file, if it may be memory-mapped. Mapping a file installs a SIGBUS handler.
+    ///
+    /// Files are mapped only on 64-bit Linux, Android and Apple systems.
     fn as_mappable(&self) -> Option<&std::fs::File> {
-        self.as_real()
+        self.as_real().filter(|_| MAPS_FILES)
     }
 
     /// Reads exactly `buf.len()` bytes or fails with `UnexpectedEof`.

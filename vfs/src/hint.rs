@@ -15,6 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::fs::{File, Fs, OpenOptions};
+use crate::stat::available_bytes;
 
 const MAGIC: &[u8; 8] = b"VARVEHN1";
 const HEAD_LEN: usize = 8;
@@ -181,11 +182,7 @@ impl Output {
 
     /// Fails if others may soon lack the space that this takes.
     fn leave_space(&self) -> io::Result<()> {
-        let Some(file) = self.file.as_real() else {
-            return Ok(());
-        };
-        let disk = rustix::fs::fstatvfs(file)?;
-        if disk.f_bavail.saturating_mul(disk.f_frsize) < SPARE_BYTES {
+        if available_bytes(&*self.file)?.is_some_and(|bytes| bytes < SPARE_BYTES) {
             return Err(io::ErrorKind::StorageFull.into());
         }
         Ok(())

@@ -15,7 +15,7 @@
 //! images of a crash are the simulated disk's.
 use std::fmt::Debug;
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 
@@ -27,6 +27,11 @@ pub trait FsHooks: Send + Sync + Debug {
     /// Overrides [`Fs::open`]. Wrap the returned file here to hook its operations.
     fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
         fs.open(path, options)
+    }
+
+    /// Overrides [`Fs::create_dir_all`].
+    fn create_dir_all(&self, fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
+        fs.create_dir_all(path, mode)
     }
 
     /// Overrides [`Fs::sync_dir`].
@@ -55,6 +60,11 @@ pub trait FileHooks: Send + Sync + Debug {
     /// Overrides [`File::sync_all`].
     fn sync_all(&self, file: &dyn File) -> io::Result<()> {
         file.sync_all()
+    }
+
+    /// Overrides [`File::try_lock`].
+    fn try_lock(&self, file: &dyn File, kind: LockKind) -> io::Result<()> {
+        file.try_lock(kind)
     }
 
     /// Whether [`File::as_mappable`] returns the file. If not, engines read it through [`File::read_at`].
@@ -101,7 +111,7 @@ impl<H: FsHooks> Fs for Hooked<DynFs, H> {
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> io::Result<()> {
-        self.inner.create_dir_all(path, mode)
+        self.hooks.create_dir_all(&*self.inner, path, mode)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -130,6 +140,10 @@ impl<H: FsHooks> Fs for Hooked<DynFs, H> {
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
         self.inner.metadata(path)
+    }
+
+    fn working_dir(&self) -> Option<PathBuf> {
+        self.inner.working_dir()
     }
 }
 
@@ -163,7 +177,11 @@ impl<H: FileHooks> File for Hooked<Box<dyn File>, H> {
     }
 
     fn try_lock(&self, kind: LockKind) -> io::Result<()> {
-        self.inner.try_lock(kind)
+        self.hooks.try_lock(&*self.inner, kind)
+    }
+
+    fn try_lock_shared(&self) -> io::Result<()> {
+        self.inner.try_lock_shared()
     }
 
     fn as_real(&self) -> Option<&std::fs::File> {

@@ -9,6 +9,13 @@
 //! 2. Creating, renaming or removing a file is durable only after [`Fs::sync_dir`] succeeds on its directory.
 //! 3. After a failed write or sync, the contents on disk are unknown. Reopen and verify the file before writing again.
 //! 4. All I/O is positional, so threads can share a handle.
+//!
+//! Code that also runs on Windows must follow these rules, which the simulated disk can enforce:
+//!
+//! 1. Close a file before replacing it, and before reusing its name after deleting it.
+//! 2. Close the files in a directory before renaming or deleting it, and do not replace a directory.
+//! 3. Sync only handles that are open for writing.
+//! 4. Do not require a memory map.
 #![warn(unnameable_types)]
 
 mod ahead;
@@ -21,6 +28,7 @@ mod map;
 mod real;
 #[cfg(feature = "sim")]
 mod sim;
+mod stat;
 mod uncached;
 
 pub use ahead::SyncAhead;
@@ -29,7 +37,9 @@ pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, parent_dir};
 pub use hint::{Hint, HintFile, open_hint, replace_hint};
 pub use hooked::{FileHooks, FsHooks, Hooked};
 pub use map::Map;
-pub use real::RealFs;
+pub use real::file_stat::FileStat;
+pub use real::{RealFs, is_out_of_descriptors};
 #[cfg(feature = "sim")]
 pub use sim::{CrashRule, Fault, Latency, OpCounts, SECTOR_BYTES, SimFs};
+pub use stat::available_bytes;
 pub use uncached::{drop_cached_pages, read_uncached};

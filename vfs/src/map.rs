@@ -1,4 +1,4 @@
-//! A read-only memory map of a file: the only unsafe code of the libraries.
+//! A read-only memory map of a file.
 //!
 //! Made by the storage engines when they open a file or outgrow a map; read on any thread. docs/UNSAFE.md
 //! lists the claims.
@@ -18,12 +18,14 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use memmap2::{Advice, MmapOptions, MmapRaw};
+#[cfg(unix)]
+use memmap2::Advice;
+use memmap2::{MmapOptions, MmapRaw};
 
-use last_word::Known;
-
+#[cfg(unix)]
 mod last_word;
 #[cfg(test)]
+#[cfg(all(unix, target_pointer_width = "64"))]
 mod tests;
 
 /// Bytes of a cache line.
@@ -31,6 +33,7 @@ mod tests;
 const LINE: usize = 64;
 
 /// Linux limits one `MADV_WILLNEED` call to the device's read-ahead window, which is at least this by default.
+#[cfg(unix)]
 const ADVICE_BYTES: usize = 128 << 10;
 
 /// More than a minor page fault takes, and less than a read from an SSD.
@@ -58,28 +61,44 @@ const DISK_WAIT: Duration = Duration::from_micros(15);
 #[derive(Debug)]
 pub struct Map {
     /// Dropped before the map itself.
-    _known: Known,
+    #[cfg(unix)]
+    _known: last_word::Known,
     raw: MmapRaw,
 }
 
 impl Map {
-    /// Maps the first `len` bytes of the file at `path`; the map may be longer than the file.
+    /// Maps the first `len` bytes of the file at `path`; the map may be longer than the file, except on Windows.
     pub fn new(file: &File, len: usize, path: &Path) -> io::Result<Self> {
         let raw = MmapOptions::new().len(len).map_raw_read_only(file)?;
+        #[cfg(not(unix))]
+        let _ = path;
         Ok(Self {
-            _known: Known::new(raw.as_ptr().addr(), raw.len(), path),
+            #[cfg(unix)]
+            _known: last_word::Known::new(raw.as_ptr().addr(), raw.len(), path),
             raw,
         })
     }
 
     /// Locks the map in memory. The first `filled` bytes are loaded now, and the rest are locked on first access.
-    /// macOS locks only the first `filled` bytes.
+    /// Systems other than Linux lock only the first `filled` bytes.
     ///
     /// # Errors
-    /// The process would exceed its locked-memory limit.
+    /// The process would exceed its locked-memory limit, or runs on Windows.
     pub fn lock(&self, filled: usize) -> io::Result<()> {
+        self.lock_pages(filled)
+    }
+
+    #[cfg(not(unix))]
+    #[expect(clippy::unused_self, reason = "the same signature as on Unix")]
+    fn lock_pages(&self, _: usize) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    #[cfg(unix)]
+    fn lock_pages(&self, filled: usize) -> io::Result<()> {
         let filled = filled.min(self.raw.len());
-        #[cfg(not(target_os = "macos"))]
+        // Android has `mlock2` only from API level 30.
+        #[cfg(target_os = "linux")]
         {
             // SAFETY: the range is the whole of one map, which stays mapped; locking changes no byte of it.
             let on_fault = unsafe {
@@ -106,6 +125,7 @@ impl Map {
     /// [`will_need`](Self::will_need).
     pub fn disable_read_ahead(&self) {
         // Without the advice, reads are slower but still correct.
+        #[cfg(unix)]
         drop(self.raw.advise(Advice::Random));
     }
 
@@ -113,6 +133,9 @@ impl Map {
     /// is cached. The part outside the map or the file is ignored.
     pub fn will_need(&self, offset: usize, len: usize) {
         let end = offset.saturating_add(len).min(self.raw.len());
+        #[cfg(not(unix))]
+        let _ = end;
+        #[cfg(unix)]
         for start in (offset..end).step_by(ADVICE_BYTES) {
             let len = (end - start).min(ADVICE_BYTES);
             drop(self.raw.advise_range(Advice::WillNeed, start, len));

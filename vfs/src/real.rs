@@ -3,34 +3,53 @@
 //! Called from whatever thread owns a file; no state of its own, so a [`RealFs`] costs nothing.
 //!
 //! # Failure model
-//! Errors are the kernel's, unchanged, except `EINTR`, which is retried here: a signal that lands
-//! in the middle of an `fdatasync` says nothing about the disk.
+//! Errors are the kernel's, unchanged, except `EINTR` and Windows' sharing violations, which are retried here: neither
+//! says anything about the disk.
 //!
 //! # Not here
 //! What a sequence of calls guarantees after a power cut: `docs/formats/vfs.md`.
-use std::fs::{self, DirBuilder};
+use std::fs;
 use std::io;
-use std::os::unix::fs::{DirBuilderExt, FileExt, OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use rustix::fs::FlockOperation;
-use rustix::io::Errno;
-
 use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 
-#[cfg(not(target_os = "macos"))]
+#[cfg(target_vendor = "apple")]
+mod apple;
+pub(crate) mod file_stat;
+#[cfg(any(target_os = "linux", target_os = "android"))]
 mod linux;
-#[cfg(target_os = "macos")]
-mod macos;
+mod platform;
+#[cfg(unix)]
+mod portable;
 #[cfg(test)]
 mod tests;
+#[cfg(unix)]
+pub(crate) mod unix;
+#[cfg(windows)]
+pub(crate) mod windows;
 
-#[cfg(not(target_os = "macos"))]
-use linux as os;
-#[cfg(target_os = "macos")]
-use macos as os;
+use platform::{Lock, Platform};
+#[cfg(unix)]
+pub(crate) use unix as os;
+#[cfg(windows)]
+pub(crate) use windows as os;
+
+cfg_select! {
+    any(target_os = "linux", target_os = "android") => { use linux::Linux as Native; }
+    target_vendor = "apple" => { use apple::Apple as Native; }
+    unix => { use portable::Portable as Native; }
+    windows => { use windows::Windows as Native; }
+}
+
+/// Whether an operation failed because the process or the system has too many open files. No
+/// [`ErrorKind`](io::ErrorKind) says so.
+pub fn is_out_of_descriptors(error: &io::Error) -> bool {
+    let code = error.raw_os_error();
+    code.is_some_and(|code| os::OUT_OF_DESCRIPTORS.contains(&code))
+}
 
 /// The operating system's file system.
 ///
@@ -57,68 +76,54 @@ impl RealFs {
 }
 
 #[derive(Debug)]
-struct RealFile {
+struct RealFile<P: Platform> {
     file: fs::File,
+    platform: P,
     /// The process that locked the file through this handle, or 0.
     locked_by: AtomicU32,
 }
 
-impl Drop for RealFile {
+impl<P: Platform> RealFile<P> {
+    fn open(path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
+        let mut flags = fs::OpenOptions::new();
+        flags
+            .read(options.read)
+            .write(options.write)
+            .create(options.create)
+            .create_new(options.create_new)
+            .truncate(options.truncate);
+        Ok(Box::new(Self {
+            file: os::open(path, &mut flags, options.mode)?,
+            platform: P::default(),
+            locked_by: AtomicU32::new(0),
+        }))
+    }
+
+    fn lock(&self, lock: Lock) -> io::Result<()> {
+        self.platform.try_lock(&self.file, lock)?;
+        self.locked_by.store(std::process::id(), Ordering::Relaxed);
+        Ok(())
+    }
+}
+
+impl<P: Platform> Drop for RealFile<P> {
     /// Closing alone would leave the lock with any child process that is between `fork` and `exec`, so reopening the
-    /// file could fail whenever another thread starts a program.
+    /// file could fail whenever another thread starts a program. Windows may release it late, too.
     fn drop(&mut self) {
         let locked_by = *self.locked_by.get_mut();
         if locked_by != 0 && locked_by == std::process::id() {
-            os::unlock(&self.file);
+            self.platform.unlock(&self.file);
         }
     }
 }
 
-/// Repeats a call that a signal interrupted.
-fn retry<T>(mut call: impl FnMut() -> Result<T, Errno>) -> io::Result<T> {
-    loop {
-        match call() {
-            Err(Errno::INTR) => {}
-            other => return other.map_err(io::Error::from),
-        }
-    }
-}
-
-/// Takes an exclusive BSD lock; `WouldBlock` when it is taken.
-fn try_flock(file: &fs::File) -> io::Result<()> {
-    retry(|| rustix::fs::flock(file, FlockOperation::NonBlockingLockExclusive))
-}
-
-/// Releases a BSD lock. After a failure, closing the file releases it.
-fn unlock_flock(file: &fs::File) {
-    drop(retry(|| rustix::fs::flock(file, FlockOperation::Unlock)));
-}
-
-/// Grows a file to at least `len_bytes`.
-fn extend(file: &fs::File, len_bytes: u64) -> io::Result<()> {
-    if file.metadata()?.len() < len_bytes {
-        retry(|| rustix::fs::ftruncate(file, len_bytes))?;
-    }
-    Ok(())
-}
-
-impl File for RealFile {
+impl<P: Platform> File for RealFile<P> {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
-        loop {
-            match self.file.read_at(buf, offset) {
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                other => return other,
-            }
-        }
+        os::read_at(&self.file, buf, offset)
     }
 
     fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
-        loop {
-            match self.file.write_at(buf, offset) {
-                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
-                other => return other,
-            }
-        }
+        os::write_at(&self.file, buf, offset)
     }
 
     fn len(&self) -> io::Result<u64> {
@@ -126,41 +131,35 @@ impl File for RealFile {
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
-        retry(|| rustix::fs::ftruncate(&self.file, len_bytes))
+        self.file.set_len(len_bytes)
     }
 
     fn allocate(&self, len_bytes: u64) -> io::Result<()> {
         if len_bytes == 0 {
             return Ok(());
         }
-        os::allocate(&self.file, len_bytes)
+        P::allocate(&self.file, len_bytes)
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        os::sync_data(&self.file)
+        P::sync_data(&self.file)
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        os::sync_all(&self.file)
+        P::sync_all(&self.file)
     }
 
     fn try_lock(&self, kind: LockKind) -> io::Result<()> {
-        match kind {
-            LockKind::OpenFileDescription => os::try_ofd(&self.file),
-            LockKind::Flock => try_flock(&self.file),
-        }?;
-        self.locked_by.store(std::process::id(), Ordering::Relaxed);
-        Ok(())
+        self.lock(Lock::Exclusive(kind))
+    }
+
+    fn try_lock_shared(&self) -> io::Result<()> {
+        self.lock(Lock::Shared)
     }
 
     fn as_real(&self) -> Option<&fs::File> {
         Some(&self.file)
     }
-}
-
-fn is_read_only(dir: &fs::File) -> bool {
-    use rustix::fs::{StatVfsMountFlags, fstatvfs};
-    fstatvfs(dir).is_ok_and(|found| found.f_flag.contains(StatVfsMountFlags::RDONLY))
 }
 
 impl Fs for RealFs {
@@ -170,22 +169,11 @@ impl Fs for RealFs {
     }
 
     fn open(&self, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
-        let file = fs::OpenOptions::new()
-            .read(options.read)
-            .write(options.write)
-            .create(options.create)
-            .create_new(options.create_new)
-            .truncate(options.truncate)
-            .mode(options.mode)
-            .open(path)?;
-        Ok(Box::new(RealFile {
-            file,
-            locked_by: AtomicU32::new(0),
-        }))
+        RealFile::<Native>::open(path, options)
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> io::Result<()> {
-        DirBuilder::new().recursive(true).mode(mode).create(path)
+        os::create_dir_all(path, mode)
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
@@ -200,7 +188,7 @@ impl Fs for RealFs {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        os::change_name(|| fs::rename(from, to))
     }
 
     fn hard_link(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -208,33 +196,15 @@ impl Fs for RealFs {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
-        fs::remove_file(path)
+        os::change_name(|| fs::remove_file(path))
     }
 
     fn remove_dir_all(&self, path: &Path) -> io::Result<()> {
-        fs::remove_dir_all(path)
+        os::change_name(|| fs::remove_dir_all(path))
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        match fs::File::open(path) {
-            Ok(dir) => match os::sync_all(&dir) {
-                // A file system that is never writable, such as squashfs, has no fsync, but can hold a writable mount
-                // point. EROFS stays an error, because a disk that failed is remounted read-only.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput && is_read_only(&dir) => {
-                    Ok(())
-                }
-                synced => synced,
-            },
-            // A directory that can be entered but not listed cannot be opened either.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied && path.is_dir() => {
-                // Unless it is writable, this process has not changed it.
-                if rustix::fs::access(path, rustix::fs::Access::WRITE_OK).is_ok() {
-                    rustix::fs::sync();
-                }
-                Ok(())
-            }
-            Err(error) => Err(error),
-        }
+        os::sync_dir(path, Native::sync_all)
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
@@ -242,7 +212,7 @@ impl Fs for RealFs {
         Ok(Metadata {
             len_bytes: meta.len(),
             is_dir: meta.is_dir(),
-            mode: meta.permissions().mode() & 0o777,
+            mode: os::mode(&meta),
         })
     }
 }

@@ -33,6 +33,7 @@ mod names;
 mod rng;
 #[cfg(test)]
 mod tests;
+mod windows;
 
 pub use content::SECTOR_BYTES;
 pub use crash::CrashRule;
@@ -69,6 +70,28 @@ impl SimFs {
     /// An empty, healthy disk.
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// An empty, healthy disk that also enforces the strictest rules of Windows, as do its crash images:
+    ///
+    /// - An open file cannot be replaced. If it is deleted, its name stays, unusable, until it is closed.
+    /// - A directory cannot be opened or replaced, nor renamed or deleted while a file in it is open.
+    /// - A read-only handle cannot be synced.
+    /// - Both [`LockKind`](crate::LockKind)s are the same lock.
+    pub fn windows() -> Self {
+        let fs = Self::new();
+        fs.disk().is_windows = true;
+        fs
+    }
+
+    /// [`new`](Self::new) for an even `seed` and [`windows`](Self::windows) for an odd one, so that a randomized test
+    /// covers both.
+    pub fn for_seed(seed: u64) -> Self {
+        if seed.is_multiple_of(2) {
+            Self::new()
+        } else {
+            Self::windows()
+        }
     }
 
     /// A handle for code that takes any file system.
@@ -197,8 +220,7 @@ impl Fs for SimFs {
         if options.create || options.create_new || options.truncate {
             self.pass(Op::Other, 0);
         }
-        let inode = self.disk().open(path, options)?;
-        Ok(Box::new(SimFile::new(self.clone(), inode, options)))
+        Ok(Box::new(SimFile::open(self, path, options)?))
     }
 
     fn create_dir_all(&self, path: &Path, mode: u32) -> io::Result<()> {

@@ -1,21 +1,22 @@
 //! A staging directory that concurrent attempts cannot take from each other.
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use super::{create_dir_all, place_dir, temporary_for};
 use crate::fs::{File, Fs, LockKind, OpenOptions, parent_dir};
+use crate::real::file_stat::FileStat;
 
 /// A locked, empty directory in which to prepare a new one. Dropping it before [`place`](Self::place) deletes it.
 ///
-/// It has no lock on a file system that cannot lock directories, such as NFS.
+/// It has no lock on a file system that cannot lock directories, such as NFS. Windows cannot open them, so a file next to
+/// the directory is locked instead.
 #[derive(Debug)]
 pub struct StagedDir<'a> {
     fs: &'a dyn Fs,
     path: PathBuf,
     target: &'a Path,
     is_placed: bool,
-    _lock: Option<Box<dyn File>>,
+    _lock: Option<Lock<'a>>,
 }
 
 impl<'a> StagedDir<'a> {
@@ -38,6 +39,7 @@ impl<'a> StagedDir<'a> {
         };
         // The lock's last owner may have finished meanwhile.
         reject_existing(fs, target)?;
+        fs.create_dir_all(&staged.path, mode)?;
         for name in fs.read_dir(&staged.path)? {
             let leftover = staged.path.join(name);
             if fs.metadata(&leftover)?.is_dir {
@@ -78,25 +80,48 @@ fn reject_existing(fs: &dyn Fs, target: &Path) -> io::Result<()> {
     Ok(())
 }
 
-fn lock(fs: &dyn Fs, dir: &Path) -> io::Result<Option<Box<dyn File>>> {
-    let taken = |why| io::Error::new(io::ErrorKind::AlreadyExists, why);
-    let concurrent = || taken("another attempt is creating it");
-    let handle = match fs.open(dir, OpenOptions::read_only()) {
-        Err(error) if error.kind() == io::ErrorKind::IsADirectory => return Ok(None),
-        opened => opened?,
-    };
-    if let Some(real) = handle.as_real() {
-        // Emptying it would delete another directory's files.
-        if fs.working_dir().unwrap_or_default().join(dir).is_symlink() {
-            return Err(taken("its staging directory is a symbolic link"));
-        }
-        let locked = handle.try_lock(LockKind::Flock);
-        // The lock's last owner may have deleted the directory.
-        if locked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
-            || real.metadata()?.nlink() == 0
-        {
-            return Err(concurrent());
+#[derive(Debug)]
+struct Lock<'a> {
+    fs: &'a dyn Fs,
+    /// The lock file, if the directory itself is not locked.
+    file: Option<PathBuf>,
+    _handle: Box<dyn File>,
+}
+
+impl Drop for Lock<'_> {
+    fn drop(&mut self) {
+        if let Some(path) = &self.file {
+            // After a failure, the next attempt reuses it.
+            drop(self.fs.remove_file(path));
         }
     }
-    Ok(Some(handle))
+}
+
+fn lock<'a>(fs: &'a dyn Fs, dir: &Path) -> io::Result<Option<Lock<'a>>> {
+    let taken = |why| io::Error::new(io::ErrorKind::AlreadyExists, why);
+    let (handle, file) = match fs.open(dir, OpenOptions::read_only()) {
+        Err(error) if error.kind() == io::ErrorKind::IsADirectory => return Ok(None),
+        // A lock file inside the directory would prevent the rename.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            let path = dir.with_added_extension("lock");
+            (fs.open(&path, OpenOptions::create())?, Some(path))
+        }
+        opened => (opened?, None),
+    };
+    // Emptying it would delete another directory's files.
+    if handle.as_real().is_some() && fs.working_dir().unwrap_or_default().join(dir).is_symlink() {
+        return Err(taken("its staging directory is a symbolic link"));
+    }
+    let locked = handle.try_lock(LockKind::Flock);
+    // The lock's last owner may have deleted it.
+    if locked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        || FileStat::of(&*handle)?.is_some_and(|found| found.links == 0)
+    {
+        return Err(taken("another attempt is creating it"));
+    }
+    Ok(Some(Lock {
+        fs,
+        file,
+        _handle: handle,
+    }))
 }

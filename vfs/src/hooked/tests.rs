@@ -31,6 +31,11 @@ impl FsHooks for Instead {
         Ok(Box::new(Hooked::new(fs.open(path, options)?, self.clone())))
     }
 
+    fn create_dir_all(&self, _: &dyn Fs, _: &Path, mode: u32) -> io::Result<()> {
+        self.note(format!("create_dir_all {mode:o}"));
+        Ok(())
+    }
+
     fn sync_dir(&self, _: &dyn Fs, _: &Path) -> io::Result<()> {
         self.note("sync_dir");
         Ok(())
@@ -51,6 +56,11 @@ impl FileHooks for Instead {
 
     fn sync_data(&self, _: &dyn File) -> io::Result<()> {
         self.note("sync_data");
+        Ok(())
+    }
+
+    fn try_lock(&self, _: &dyn File, kind: LockKind) -> io::Result<()> {
+        self.note(format!("try_lock {kind:?}"));
         Ok(())
     }
 
@@ -78,12 +88,17 @@ fn tour(fs: &dyn Fs, at: &Path) -> Vec<String> {
     file.try_lock(LockKind::Flock).unwrap();
     let other = fs.open(&path, OpenOptions::read_write()).unwrap();
     see(&other.try_lock(LockKind::Flock).unwrap_err().kind());
+    see(&other.try_lock_shared().unwrap_err().kind());
+    file.try_lock_shared().unwrap();
+    other.try_lock_shared().unwrap();
+    see(&fs.working_dir());
     let mut buf = [7; 5];
     see(&(file.read_at(&mut buf, 9).unwrap(), buf));
     see(&file.read_exact_at(&mut buf, 9).unwrap_err().kind());
     see(&(file.len().unwrap(), file.as_real().is_some()));
     see(&fs.read(&path).unwrap());
     fs.rename(&path, &at.join("dir/two")).unwrap();
+    drop((file, other));
     fs.sync_dir(&at.join("dir")).unwrap();
     see(&fs.exists(&path).unwrap());
     see(&fs.metadata(&at.join("dir/two")).unwrap());
@@ -116,6 +131,8 @@ fn a_hook_stands_in_the_place_of_its_operation() {
     let full = file.sync_all().unwrap_err();
     assert_eq!(full.kind(), io::ErrorKind::StorageFull);
     fs.sync_dir(dir.path()).unwrap();
+    fs.create_dir_all(&path, 0o750).unwrap();
+    file.try_lock(LockKind::Flock).unwrap();
     // Nothing came of any of it.
     assert_eq!(fs.read(&path).unwrap(), b"");
     let noted = instead.0.lock().unwrap();
@@ -128,6 +145,8 @@ fn a_hook_stands_in_the_place_of_its_operation() {
         "sync_data",
         "sync_all",
         "sync_dir",
+        "create_dir_all 750",
+        "try_lock Flock",
         "open",
     ];
     assert_eq!(*noted, expected);

@@ -21,8 +21,8 @@ use libc::{c_int, c_void, sigaction, siginfo_t};
 /// a map of each.
 const PLACES: usize = 4096;
 
-/// On macOS, the codes of signals sent by a process start here. The `libc` crate does not define this one.
-const MACOS_SI_USER: c_int = 0x10001;
+/// On Apple systems and FreeBSD, the codes of signals sent by a process start here. The `libc` crate does not define this one everywhere.
+const BSD_SI_USER: c_int = 0x10001;
 
 static REGIONS: [AtomicPtr<Region>; PLACES] = [const { AtomicPtr::new(ptr::null_mut()) }; PLACES];
 
@@ -107,7 +107,7 @@ extern "C" fn on_bus_error(signal: c_int, info: *mut siginfo_t, _: *mut c_void) 
     // SAFETY: with SA_SIGINFO the kernel passes a valid pointer.
     let info = unsafe { &*info };
     // Sent by a process, not raised by an access.
-    let sent = info.si_code <= 0 || (cfg!(target_os = "macos") && info.si_code >= MACOS_SI_USER);
+    let sent = info.si_code <= 0 || info.si_code >= BSD_SI_USER;
     if !sent {
         // SAFETY: the kernel fills in the address for every SIGBUS that an access raised.
         tell(unsafe { info.si_addr() } as usize);

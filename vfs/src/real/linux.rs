@@ -1,4 +1,4 @@
-//! The file operations that differ on Linux.
+//! The file operations that differ on Linux and Android.
 //!
 //! An open-file-description lock (`F_OFD_SETLK`, Linux 3.15) belongs to the open file and goes with
 //! its last descriptor; unlike a POSIX record lock it does not vanish when the process closes some
@@ -6,6 +6,7 @@
 //! take a BSD `flock` instead.
 use std::fs::File;
 use std::io;
+use std::mem::offset_of;
 
 use nix::errno::Errno as NixErrno;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -13,7 +14,17 @@ use nix::libc;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
-use super::{extend, retry, try_flock, unlock_flock};
+use super::platform::{Lock, Platform, extend};
+use super::portable::Portable;
+use super::unix::retry;
+use crate::fs::LockKind;
+
+/// The kernel reads an open-file-description lock's range as two 64-bit offsets. Where `libc::flock` has narrower ones, as
+/// on 32-bit glibc and Android, only some C libraries convert them.
+const HAS_KERNEL_LAYOUT: bool = size_of::<libc::off_t>() == size_of::<u64>();
+const _: () = assert!(
+    HAS_KERNEL_LAYOUT == (offset_of!(libc::flock, l_pid) - offset_of!(libc::flock, l_start) == 16)
+);
 
 #[expect(
     clippy::cast_possible_truncation,
@@ -31,43 +42,56 @@ const F_UNLCK: libc::c_short = libc::F_UNLCK as libc::c_short;
 )]
 const SEEK_SET: libc::c_short = libc::SEEK_SET as libc::c_short;
 
-pub(super) fn sync_all(file: &File) -> io::Result<()> {
-    retry(|| rustix::fs::fsync(file))
-}
+#[derive(Debug, Default)]
+pub(super) struct Linux;
 
-pub(super) fn sync_data(file: &File) -> io::Result<()> {
-    retry(|| rustix::fs::fdatasync(file))
-}
+impl Platform for Linux {
+    fn sync_all(file: &File) -> io::Result<()> {
+        Portable::sync_all(file)
+    }
 
-pub(super) fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
-    match retry(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes)) {
-        // A file system without fallocate: the length is right, the space is not reserved.
-        Err(e) if e.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => {
-            extend(file, len_bytes)
+    fn sync_data(file: &File) -> io::Result<()> {
+        retry(|| rustix::fs::fdatasync(file))
+    }
+
+    fn allocate(file: &File, len_bytes: u64) -> io::Result<()> {
+        match retry(|| rustix::fs::fallocate(file, FallocateFlags::empty(), 0, len_bytes)) {
+            // A file system without fallocate: the length is right, the space is not reserved.
+            Err(e) if e.raw_os_error() == Some(Errno::OPNOTSUPP.raw_os_error()) => {
+                extend(file, len_bytes)
+            }
+            other => other,
         }
-        other => other,
     }
-}
 
-/// Takes an exclusive open-file-description lock; `WouldBlock` when it is taken.
-pub(super) fn try_ofd(file: &File) -> io::Result<()> {
-    let request = whole_file(F_WRLCK);
-    loop {
-        return match fcntl(file, FcntlArg::F_OFD_SETLK(&request)) {
-            Ok(_) => Ok(()),
-            Err(NixErrno::EINTR) => continue,
+    fn try_lock(&self, file: &File, lock: Lock) -> io::Result<()> {
+        if lock != Lock::Exclusive(LockKind::OpenFileDescription) {
+            return Portable.try_lock(file, lock);
+        }
+        match set_ofd_lock(file, F_WRLCK) {
+            Ok(()) => Ok(()),
             Err(NixErrno::EACCES | NixErrno::EAGAIN) => Err(io::ErrorKind::WouldBlock.into()),
-            Err(NixErrno::EINVAL) => try_flock(file),
+            Err(NixErrno::EINVAL) => Portable.try_lock(file, lock),
             Err(e) => Err(e.into()),
-        };
+        }
+    }
+
+    fn unlock(&self, file: &File) {
+        drop(set_ofd_lock(file, F_UNLCK).map_err(io::Error::from));
+        Portable.unlock(file);
     }
 }
 
-/// Releases both kinds of lock. After a failure, closing the file releases them.
-pub(super) fn unlock(file: &File) {
-    let unlocked = fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(F_UNLCK)));
-    drop(unlocked.map_err(io::Error::from));
-    unlock_flock(file);
+fn set_ofd_lock(file: &File, l_type: libc::c_short) -> nix::Result<()> {
+    if !HAS_KERNEL_LAYOUT {
+        return Err(NixErrno::EINVAL);
+    }
+    loop {
+        match fcntl(file, FcntlArg::F_OFD_SETLK(&whole_file(l_type))) {
+            Err(NixErrno::EINTR) => {}
+            other => return other.map(drop),
+        }
+    }
 }
 
 /// Start 0 and length 0 mean the whole file, however long it grows.

@@ -38,6 +38,7 @@ pub(super) fn image(disk: &Disk, rule: CrashRule, seed: u64) -> Disk {
     let tree = surviving_names(&disk.names, rule, &mut rng);
     let mut image = Disk {
         last_ino: disk.last_ino,
+        is_windows: disk.is_windows,
         ..Disk::default()
     };
     // Files are drawn in the order of their numbers, whatever their names became, so that one

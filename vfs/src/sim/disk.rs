@@ -7,6 +7,7 @@ use super::fault::{Faults, Op, Verdict, no_space};
 use super::inode::{DataOp, FileNode};
 use super::latency::Pace;
 use super::names::{Edit, Ino, Names, ROOT, components};
+use super::windows::{OpenNames, access_denied};
 use crate::fs::{LockKind, Metadata, OpenOptions};
 
 /// What the kernel copies at a time.
@@ -22,6 +23,9 @@ pub(super) struct Disk {
     pub(super) space_limit_bytes: Option<u64>,
     pub(super) pace: Option<Pace>,
     pub(super) has_no_links: bool,
+    pub(super) is_windows: bool,
+    /// Empty unless `is_windows`.
+    pub(super) open_names: OpenNames,
 }
 
 impl Disk {
@@ -34,8 +38,12 @@ impl Disk {
     pub(super) fn open(&mut self, path: &Path, options: OpenOptions) -> io::Result<Ino> {
         self.faults.check_power()?;
         let (dir, name) = self.names.lookup_parent(path)?;
+        self.open_names.check_usable(dir, &name)?;
         match self.names.get(dir, &name) {
             Some(_) if options.create_new => Err(io::ErrorKind::AlreadyExists.into()),
+            Some(ino) if self.names.is_dir(ino) && self.is_windows => {
+                Err(access_denied("open a directory"))
+            }
             Some(ino) if self.names.is_dir(ino) => Err(io::ErrorKind::IsADirectory.into()),
             Some(ino) => {
                 if options.truncate {
@@ -120,7 +128,15 @@ impl Disk {
 
     pub(super) fn lock(&mut self, ino: Ino, kind: LockKind, handle: u64) -> io::Result<()> {
         self.faults.check_power()?;
-        let owner = self.file_mut(ino).lock_owner(kind);
+        let file = self.file_mut(ino);
+        if kind == LockKind::Flock {
+            // Like `flock`, a conversion first releases the old lock.
+            file.flock_sharers.remove(&handle);
+            if !file.flock_sharers.is_empty() {
+                return Err(io::ErrorKind::WouldBlock.into());
+            }
+        }
+        let owner = file.lock_owner(kind);
         match owner {
             Some(other) if *other != handle => Err(io::ErrorKind::WouldBlock.into()),
             _ => {
@@ -130,11 +146,26 @@ impl Disk {
         }
     }
 
+    pub(super) fn lock_shared(&mut self, ino: Ino, handle: u64) -> io::Result<()> {
+        self.faults.check_power()?;
+        let file = self.file_mut(ino);
+        file.flock_owner.take_if(|owner| *owner == handle);
+        if file.flock_owner.is_some() {
+            return Err(io::ErrorKind::WouldBlock.into());
+        }
+        file.flock_sharers.insert(handle);
+        Ok(())
+    }
+
     /// A number that tells the new handle of `ino` from every other.
-    pub(super) fn add_handle(&mut self, ino: Ino) -> u64 {
-        self.file_mut(ino).open_handles += 1;
+    pub(super) fn add_handle(&mut self, ino: Ino, path: &Path) -> io::Result<u64> {
         self.last_handle += 1;
-        self.last_handle
+        if self.is_windows {
+            let link = self.names.lookup_parent(path)?;
+            self.open_names.open(self.last_handle, link);
+        }
+        self.file_mut(ino).open_handles += 1;
+        Ok(self.last_handle)
     }
 
     pub(super) fn drop_handle(&mut self, ino: Ino, handle: u64) {
@@ -142,6 +173,13 @@ impl Disk {
         file.open_handles -= 1;
         for kind in [LockKind::OpenFileDescription, LockKind::Flock] {
             file.lock_owner(kind).take_if(|owner| *owner == handle);
+        }
+        file.flock_sharers.remove(&handle);
+        // Closing a file after the power failed deletes nothing.
+        if let Some((dir, name)) = self.open_names.close(handle)
+            && !self.faults.is_crashed()
+        {
+            self.unlink(dir, name);
         }
     }
 
@@ -183,12 +221,20 @@ impl Disk {
             .names
             .get(from_dir, &from_name)
             .ok_or(io::ErrorKind::NotFound)?;
+        self.open_names.check_usable(from_dir, &from_name)?;
+        if self.open_names.is_any_below(&self.names, moved) {
+            return Err(access_denied("rename a directory that holds an open file"));
+        }
         if let Some(replaced) = self.names.get(to_dir, &to_name) {
             // Two names of one file: rename(2) leaves both.
             if replaced == moved {
                 return Ok(());
             }
             match (self.names.is_dir(moved), self.names.is_dir(replaced)) {
+                (_, true) if self.is_windows => return Err(access_denied("replace a directory")),
+                (false, false) if self.is_windows && self.file(replaced).open_handles > 0 => {
+                    return Err(access_denied("replace an open file"));
+                }
                 (false, true) => return Err(io::ErrorKind::IsADirectory.into()),
                 (true, false) => return Err(io::ErrorKind::NotADirectory.into()),
                 (true, true) if !self.names.entries(replaced)?.is_empty() => {
@@ -198,6 +244,8 @@ impl Disk {
             }
         }
         let verdict = self.faults.announce(Op::Other)?;
+        self.open_names
+            .rename((from_dir, &from_name), (to_dir, &to_name));
         self.names.change(vec![
             Edit {
                 dir: from_dir,
@@ -219,6 +267,8 @@ impl Disk {
             return Err(io::ErrorKind::Unsupported.into());
         }
         let ino = self.names.lookup(from)?;
+        let (from_dir, from_name) = self.names.lookup_parent(from)?;
+        self.open_names.check_usable(from_dir, &from_name)?;
         let (dir, name) = self.names.lookup_parent(to)?;
         if self.names.is_dir(ino) {
             return Err(io::ErrorKind::PermissionDenied.into());
@@ -242,12 +292,9 @@ impl Disk {
         if self.names.is_dir(ino) {
             return Err(io::ErrorKind::IsADirectory.into());
         }
+        self.open_names.check_usable(dir, &name)?;
         let verdict = self.faults.announce(Op::Other)?;
-        self.names.change(vec![Edit {
-            dir,
-            name,
-            target: None,
-        }]);
+        self.unlink(dir, name);
         verdict.finish()
     }
 
@@ -258,13 +305,13 @@ impl Disk {
         self.names.entries(dir)?;
         let verdict = self.faults.announce(Op::Other)?;
         // One removal a name, innermost first: the kernel is not asked to do it in one stroke.
-        self.empty_dir(dir);
-        self.names.change(vec![Edit {
-            dir: parent,
-            name,
-            target: None,
-        }]);
-        verdict.finish()
+        let is_removed = self.remove_tree(parent, name, dir);
+        verdict.finish()?;
+        if is_removed {
+            Ok(())
+        } else {
+            Err(io::ErrorKind::DirectoryNotEmpty.into())
+        }
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
@@ -314,18 +361,27 @@ impl Disk {
         verdict.finish()
     }
 
-    fn empty_dir(&mut self, dir: Ino) {
-        let entries = self.names.current.get(&dir).cloned().unwrap_or_default();
-        for (name, ino) in entries {
-            if self.names.is_dir(ino) {
-                self.empty_dir(ino);
-            }
-            self.names.change(vec![Edit {
-                dir,
-                name,
-                target: None,
-            }]);
+    /// Returns false if the name stays, because a file in it is open on Windows.
+    fn remove_tree(&mut self, parent: Ino, name: String, ino: Ino) -> bool {
+        let entries = self.names.current.get(&ino).cloned().unwrap_or_default();
+        let mut is_empty = true;
+        for (name, child) in entries {
+            is_empty &= self.remove_tree(ino, name, child);
         }
+        is_empty && self.unlink(parent, name)
+    }
+
+    /// Returns false if the name stays until the file is closed.
+    fn unlink(&mut self, dir: Ino, name: String) -> bool {
+        if self.open_names.defer_deletion(dir, &name) {
+            return false;
+        }
+        self.names.change(vec![Edit {
+            dir,
+            name,
+            target: None,
+        }]);
+        true
     }
 
     /// Frees files that no handle and no name, current or durable or in the journal, leads to.

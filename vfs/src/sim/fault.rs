@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use rustix::io::Errno;
+use crate::real::os;
 
 /// A fault to inject with [`SimFs::fail_at`](crate::SimFs::fail_at).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -114,7 +114,7 @@ impl Faults {
             Some(Fault::ShortWrite) if op == Op::Write => Ok(Verdict::Half),
             Some(Fault::ShortWriteOfPages) if op == Op::Write => Ok(Verdict::Pages),
             Some(Fault::ShortWrite | Fault::ShortWriteOfPages) => Ok(Verdict::Go),
-            Some(Fault::Eio) => Err(Errno::IO.into()),
+            Some(Fault::Eio) => Err(io::Error::from_raw_os_error(os::IO_ERROR)),
             Some(Fault::Enospc) => Err(no_space()),
             Some(Fault::Crash) => {
                 self.crashed = true;
@@ -144,5 +144,5 @@ pub(super) fn power_lost() -> io::Error {
 }
 
 pub(super) fn no_space() -> io::Error {
-    Errno::NOSPC.into()
+    io::Error::from_raw_os_error(os::DISK_FULL)
 }

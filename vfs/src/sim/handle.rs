@@ -1,11 +1,14 @@
 //! An open file of the simulated disk.
 use std::io;
+use std::path::Path;
 
 use super::SimFs;
 use super::fault::Op;
 use super::inode::FileNode;
 use super::names::Ino;
+use super::windows::access_denied;
 use crate::fs::{File, LockKind, OpenOptions};
+use crate::real::os;
 
 #[derive(Debug)]
 pub(super) struct SimFile {
@@ -18,15 +21,16 @@ pub(super) struct SimFile {
 }
 
 impl SimFile {
-    pub(super) fn new(fs: SimFs, ino: Ino, options: OpenOptions) -> Self {
-        let handle = fs.disk().add_handle(ino);
-        Self {
-            fs,
+    pub(super) fn open(fs: &SimFs, path: &Path, options: OpenOptions) -> io::Result<Self> {
+        let mut disk = fs.disk();
+        let ino = disk.open(path, options)?;
+        Ok(Self {
+            fs: fs.clone(),
             ino,
-            handle,
+            handle: disk.add_handle(ino, path)?,
             read: options.read,
             write: options.write,
-        }
+        })
     }
 
     fn look<T>(&self, at: impl FnOnce(&FileNode) -> T) -> io::Result<T> {
@@ -39,7 +43,7 @@ impl SimFile {
         if self.write {
             Ok(())
         } else {
-            Err(rustix::io::Errno::BADF.into())
+            Err(io::Error::from_raw_os_error(os::WRONG_ACCESS))
         }
     }
 }
@@ -47,7 +51,7 @@ impl SimFile {
 impl File for SimFile {
     fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
         if !self.read {
-            return Err(rustix::io::Errno::BADF.into());
+            return Err(io::Error::from_raw_os_error(os::WRONG_ACCESS));
         }
         self.look(|file| file.read(buf, offset))
     }
@@ -75,21 +79,30 @@ impl File for SimFile {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        if self.fs.disk().is_windows && !self.write {
+            return Err(access_denied("sync a read-only handle"));
+        }
         self.fs.pass(Op::FileSync, 0);
         self.fs.disk().sync_file(self.ino)
     }
 
     fn sync_all(&self) -> io::Result<()> {
-        self.fs.pass(Op::FileSync, 0);
-        self.fs.disk().sync_file(self.ino)
+        self.sync_data()
     }
 
-    fn try_lock(&self, kind: LockKind) -> io::Result<()> {
+    fn try_lock(&self, mut kind: LockKind) -> io::Result<()> {
+        if self.fs.disk().is_windows {
+            kind = LockKind::Flock;
+        }
         if kind == LockKind::OpenFileDescription {
             // The kernel asks for a descriptor open for writing before it gives a write lock.
             self.need_write()?;
         }
         self.fs.disk().lock(self.ino, kind, self.handle)
+    }
+
+    fn try_lock_shared(&self) -> io::Result<()> {
+        self.fs.disk().lock_shared(self.ino, self.handle)
     }
 }
 

@@ -1,23 +1,23 @@
 //! Directory trees in and out of the simulated disk.
 use std::fs;
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 
 use super::SimFs;
 use crate::fs::{File, Fs as _, OpenOptions};
+use crate::real::os;
 
 const CHUNK: usize = 1 << 20;
 
 pub(super) fn load(sim: &SimFs, from: &Path, to: &Path) -> io::Result<()> {
-    sim.create_dir_all(to, fs::metadata(from)?.permissions().mode() & 0o777)?;
+    sim.create_dir_all(to, os::mode(&fs::metadata(from)?))?;
     for entry in fs::read_dir(from)? {
         let entry = entry?;
         let target = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             load(sim, &entry.path(), &target)?;
         } else {
-            let mode = entry.metadata()?.permissions().mode() & 0o777;
+            let mode = os::mode(&entry.metadata()?);
             let options = OpenOptions::create_truncate().with_mode(mode);
             copy_in(
                 fs::File::open(entry.path())?,
@@ -53,7 +53,7 @@ pub(super) fn dump(sim: &SimFs, from: &Path, to: &Path) -> io::Result<()> {
         } else {
             let file = sim.open(&source, OpenOptions::read_only())?;
             copy_out(file.as_ref(), fs::File::create(&target)?)?;
-            fs::set_permissions(&target, fs::Permissions::from_mode(meta.mode))?;
+            os::set_mode(&target, meta.mode)?;
         }
     }
     Ok(())

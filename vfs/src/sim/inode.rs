@@ -30,6 +30,7 @@ pub(super) struct FileNode {
     pub(super) open_handles: u32,
     pub(super) ofd_owner: Option<u64>,
     pub(super) flock_owner: Option<u64>,
+    pub(super) flock_sharers: BTreeSet<u64>,
     /// Bytes that read as something else until they are written again.
     pub(super) bad: BTreeSet<u64>,
 }

@@ -77,6 +77,7 @@ fn call() -> impl Strategy<Value = Call> {
 fn carry_out(fs: &dyn Fs, root: &Path, call: &Call) -> io::Result<String> {
     let at = |name: &usize| root.join(NAMES[*name]);
     let open = |name: &usize| fs.open(&at(name), OpenOptions::read_write());
+    let is_dir = |name: &usize| fs.metadata(&at(name)).is_ok_and(|found| found.is_dir);
     match call {
         Call::Write {
             name,
@@ -92,6 +93,10 @@ fn carry_out(fs: &dyn Fs, root: &Path, call: &Call) -> io::Result<String> {
         Call::Truncate { name } => drop(fs.open(&at(name), OpenOptions::create_truncate())?),
         // Moving a directory into itself is an error nobody here relies on.
         Call::Rename { from, to } if at(to).starts_with(at(from)) => {}
+        // The outcome depends on the version of Windows.
+        Call::Rename { from, to }
+            if cfg!(windows) && (is_dir(to) || is_dir(from) && fs.exists(&at(to))?) => {}
+        Call::Remove { name } if cfg!(windows) && is_dir(name) => {}
         Call::Rename { from, to } => fs.rename(&at(from), &at(to))?,
         Call::Link { from, to } => fs.hard_link(&at(from), &at(to))?,
         Call::Remove { name } => fs.remove_file(&at(name))?,
@@ -123,15 +128,15 @@ fn dump(fs: &dyn Fs, root: &Path, dir: &Path, into: &mut Vec<(String, Option<Vec
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 256, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: if cfg!(windows) { 32 } else { 256 }, failure_persistence: None, ..ProptestConfig::default() })]
     #[test]
     fn the_simulated_disk_answers_as_the_real_one(calls in proptest::collection::vec(call(), 1..60)) {
         let host = tempfile::tempdir().unwrap();
-        let sim = SimFs::new();
-        sim.create_dir_all(host.path(), 0o700).unwrap();
+        let sim = if cfg!(windows) { SimFs::windows() } else { SimFs::new() };
+        let root = Path::new("/");
         for call in &calls {
             let real = carry_out(&RealFs, host.path(), call);
-            let simulated = carry_out(&sim, host.path(), call);
+            let simulated = carry_out(&sim, root, call);
             match (&real, &simulated) {
                 (Ok(a), Ok(b)) => prop_assert_eq!(a, b, "{:?}", call),
                 (Err(_), Err(_)) => {}
@@ -140,7 +145,7 @@ proptest! {
         }
         let (mut real, mut simulated) = (Vec::new(), Vec::new());
         dump(&RealFs, host.path(), host.path(), &mut real);
-        dump(&sim, host.path(), host.path(), &mut simulated);
+        dump(&sim, root, root, &mut simulated);
         prop_assert_eq!(real, simulated);
     }
 }

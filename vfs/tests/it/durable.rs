@@ -7,7 +7,7 @@ const FILE: &str = "/dir/state";
 
 /// A disk with `old` durable behind the name.
 fn prepared(old: &[u8]) -> SimFs {
-    let sim = SimFs::new();
+    let sim = SimFs::windows();
     sim.create_dir_all(Path::new("/dir"), 0o700).unwrap();
     durable::write_file(&sim, Path::new(FILE), old, 0o600).unwrap();
     sim.sync_everything();
@@ -142,9 +142,12 @@ fn a_staged_directory_excludes_other_attempts_and_drops_leftovers() {
         dir.path().join("tmp.copy.varve-staging"),
     );
     let stage = || durable::StagedDir::create(&varve_vfs::RealFs, &target, 0o700);
-    std::os::unix::fs::symlink(dir.path(), &leftover).unwrap();
-    assert!(stage().unwrap_err().to_string().contains("symbolic link"));
-    std::fs::remove_file(&leftover).unwrap();
+    #[cfg(unix)]
+    {
+        std::os::unix::fs::symlink(dir.path(), &leftover).unwrap();
+        assert!(stage().unwrap_err().to_string().contains("symbolic link"));
+        std::fs::remove_file(&leftover).unwrap();
+    }
     drop(stage().unwrap());
     assert!(!leftover.exists());
 
@@ -154,5 +157,6 @@ fn a_staged_directory_excludes_other_attempts_and_drops_leftovers() {
     assert!(stage().unwrap_err().to_string().contains("another attempt"));
     first.place().unwrap();
     assert_eq!(varve_vfs::RealFs.read_dir(&target).unwrap(), ["data"]);
-    assert!(stage().is_err() && !leftover.exists());
+    assert!(stage().is_err());
+    assert_eq!(varve_vfs::RealFs.read_dir(dir.path()).unwrap(), ["copy"]);
 }

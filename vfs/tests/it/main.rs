@@ -4,3 +4,4 @@
 mod differential;
 mod durable;
 mod hint;
+mod windows;

@@ -1,0 +1,25 @@
+//! What the operating system reports about a file and its disk.
+use std::io;
+use std::path::Path;
+
+use crate::fs::File;
+use crate::real::file_stat::FileStat;
+use crate::real::os;
+
+impl FileStat {
+    /// Inspects an open file. Returns `None` if it has no [underlying OS file](File::as_real).
+    pub fn of(file: &dyn File) -> io::Result<Option<Self>> {
+        file.as_real().map(os::stat).transpose()
+    }
+
+    /// Inspects a path, following symbolic links.
+    pub fn at(path: &Path) -> io::Result<Self> {
+        os::stat_path(path)
+    }
+}
+
+/// The free space that this process may use on the file's disk. Returns `None` if the file has no
+/// [underlying OS file](File::as_real).
+pub fn available_bytes(file: &dyn File) -> io::Result<Option<u64>> {
+    file.as_real().map(os::available_bytes).transpose()
+}
