@@ -16,7 +16,7 @@ use crate::scenarios;
 use crate::settings::{Mode, Settings};
 use crate::shared::database::{Commit, Database, Tuning};
 use crate::shared::figures::ratio;
-use crate::shared::process::anonymous_bytes;
+use crate::shared::process::{anonymous_bytes, background_threads};
 use crate::step::{Action, Cache, Metric, Outcome, Sample, Step};
 
 /// Holds a child's [`Cell`] and cgroup, as JSON.
@@ -24,8 +24,6 @@ const CELL_VARIABLE: &str = "VARVE_BENCH_CELL";
 
 const MEMORY_INTERVAL: Duration = Duration::from_millis(5);
 const DISK_INTERVAL: Duration = Duration::from_millis(25);
-/// Under the memory limit, a step may take this much longer than its duration.
-const GRACE: Duration = Duration::from_secs(90);
 
 pub(crate) struct Cell {
     /// Indexes into [`scenarios::all`].
@@ -37,8 +35,9 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
-    /// Starts the child, and samples its memory and disk usage until it exits.
-    pub(crate) fn spawn(&self, settings: &Settings, limit: Option<&Limit>) -> Result<Outcome> {
+    /// Starts the child, and samples its memory and disk usage until it exits. A memory limit comes with a timeout.
+    pub(crate) fn spawn(&self, limit: Option<(&Limit, Duration)>) -> Result<Outcome> {
+        let (limit, timeout) = limit.unzip();
         let cgroup = limit.map(Limit::dir);
         let order = (self.scenario, self.step, &self.contender, &self.dir, cgroup);
         let mut child = Command::new(env::current_exe()?)
@@ -56,7 +55,7 @@ impl Cell {
                 disk = disk.max(disk_bytes(&self.dir));
                 next_disk_sample = elapsed + DISK_INTERVAL;
             }
-            if limit.is_some() && elapsed > settings.duration + GRACE {
+            if timeout.is_some_and(|timeout| elapsed > timeout) {
                 child.kill()?;
                 child.wait()?;
                 return Ok(Outcome::TimedOut);
@@ -149,13 +148,27 @@ impl Session<'_> {
                 Client::new(&*db, self.model, self.seed).insert(1, 0, Commit::Durable)?;
                 db.close().map(|()| 1)
             })?,
-            Action::Reopen => Timing::repeat(self.settings.duration, || {
-                let db = open()?;
-                get(&*db)?;
-                db.close().map(|()| 1)
-            })?,
+            Action::Reopen | Action::ReopenAndPut => {
+                let mut seed = self.seed;
+                Timing::repeat(self.settings.duration, || {
+                    let db = open()?;
+                    get(&*db)?;
+                    if let Action::ReopenAndPut = step.action {
+                        seed += 1;
+                        let mut client = Client::new(&*db, self.model, seed);
+                        let id = client.pick();
+                        client.overwrite(&[id], Commit::Durable)?;
+                    }
+                    db.close().map(|()| 1)
+                })?
+            }
+            Action::Crash(workload) => {
+                let db = Box::leak(open()?);
+                let mut client = Client::new(db, self.model, self.seed);
+                workload(&mut client, self.settings.duration)?
+            }
             Action::Open => Timing::once(|| get(&**opened.insert(open()?)).map(|()| 1))?,
-            Action::Fresh(workload) | Action::Warm(workload) => {
+            Action::Fresh(workload) | Action::Warm(workload) | Action::Idle(workload) => {
                 let db = opened.insert(open()?);
                 let mut client = Client::new(&**db, self.model, self.seed);
                 if let Action::Warm(_) = step.action {
@@ -171,10 +184,15 @@ impl Session<'_> {
                 timing.then(Timing::once(|| client.flush().map(|()| 0))?)
             }
         };
+        let mut threads = background_threads();
+        if let Action::Idle(_) = step.action {
+            std::thread::sleep(self.settings.idle_time());
+            threads = threads.max(background_threads());
+        }
         if let Some(db) = &opened {
             timing.is_unsteady |= !self.settle(&**db)?;
         }
-        let sample = self.sample(timing, Usage::now().since(start));
+        let sample = self.sample(timing, Usage::now().since(start), threads);
         opened.map(Database::close).transpose()?;
         Ok(sample)
     }
@@ -185,7 +203,7 @@ impl Session<'_> {
         Ok(self.settings.mode == Mode::Tiny || await_idle())
     }
 
-    fn sample(&self, timing: Timing, used: Usage) -> Sample {
+    fn sample(&self, timing: Timing, used: Usage, threads: Option<u64>) -> Sample {
         let micros = |time: Duration| time.as_secs_f64() * 1e6;
         let units = ratio(timing.units, 1);
         let metrics = Metric::ALL.map(|metric| match metric {
@@ -193,9 +211,10 @@ impl Session<'_> {
             Metric::Cpu => Some(micros(used.cpu) / units),
             Metric::Read => Some(ratio(used.read?, timing.units)),
             Metric::Written => Some(ratio(used.written?, timing.units)),
-            Metric::Disk => Some(ratio(disk_bytes(self.dir), 1)),
+            Metric::Disk | Metric::IdleDisk => Some(ratio(disk_bytes(self.dir), 1)),
             Metric::Memory => Some(ratio(anonymous_bytes(std::process::id())?, 1)),
             Metric::Slowest => Some(micros(timing.slowest)),
+            Metric::Threads => Some(ratio(threads?, 1)),
         });
         Sample {
             metrics,

@@ -168,7 +168,7 @@ impl Model {
         let numbers = self.numbers();
         match self.shape.keys {
             Keys::Table(_) => (id..2 * self.shape.len).find(|id| self.version(*id) != ABSENT),
-            Keys::Integers => numbers.contains(&id).then_some(id),
+            Keys::Integers => Some(id.max(numbers.start)).filter(|id| *id < numbers.end),
             Keys::Series(count) => {
                 let times = numbers.start / count..numbers.end / count;
                 let (series, time) = match (id >> TIME_BITS, id % (1 << TIME_BITS)) {

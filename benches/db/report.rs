@@ -30,14 +30,17 @@ impl<'a> Row<'a> {
             Metric::Time | Metric::Cpu | Metric::Slowest => ("ms", 1000.0),
             Metric::Read | Metric::Written if largest < 4.0 * KIB => ("B", 1.0),
             Metric::Read | Metric::Written if largest < 4.0 * KIB * KIB => ("KiB", KIB),
+            Metric::Disk | Metric::IdleDisk if largest < 8.0 * KIB * KIB => ("KiB", KIB),
+            Metric::Threads => ("count", 1.0),
             _ => ("MiB", KIB * KIB),
         };
         let per = match metric {
-            Metric::Disk | Metric::Memory | Metric::Slowest => "",
-            _ => self.step.unit,
+            Metric::Time | Metric::Cpu | Metric::Read | Metric::Written => self.step.unit,
+            _ => "",
         };
         let cells = medians.into_iter().map(|median| match median {
             Ok((value, true)) if metric == Metric::Time => format!("~{}", figure(value / divisor)),
+            Ok((value, _)) if metric == Metric::Threads => format!("{value:.0}"),
             Ok((value, _)) => figure(value / divisor),
             Err(text) => text.to_owned(),
         });
@@ -79,6 +82,8 @@ fn label(metric: Metric) -> &'static str {
         Metric::Disk => "Peak disk",
         Metric::Memory => "Peak memory",
         Metric::Slowest => "Slowest operation",
+        Metric::IdleDisk => "Disk when idle",
+        Metric::Threads => "Background threads",
     }
 }
 

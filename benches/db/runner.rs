@@ -10,7 +10,7 @@ use crate::contenders::Contender;
 use crate::files;
 use crate::report::{self, Row};
 use crate::settings::{Mode, Settings};
-use crate::step::{Cache, Outcome, Scenario, Step};
+use crate::step::{Cache, Outcome, Scenario};
 
 struct Runner<'a> {
     settings: &'a Settings,
@@ -83,19 +83,22 @@ impl Runner<'_> {
                 };
                 let outcome = match ended[column].clone() {
                     Some(outcome) => outcome,
-                    None => self.cell(&cell, step, root.path()).unwrap_or_else(|error| {
-                        let (step, title) = (step.name, contender.title);
-                        let failure = format!("failed to run {step} on {title}: {error:#}");
-                        println!("{failure}");
-                        self.failures.push(failure);
-                        // Its earlier writes are unverified now.
-                        for row in &mut rows[..next_row] {
-                            row.cells[column].push(Outcome::Failed);
-                        }
-                        Outcome::Failed
-                    }),
+                    None => self
+                        .cell(&cell, scenario, root.path())
+                        .unwrap_or_else(|error| {
+                            let (step, title) = (step.name, contender.title);
+                            let failure = format!("failed to run {step} on {title}: {error:#}");
+                            println!("{failure}");
+                            self.failures.push(failure);
+                            // Its earlier writes are unverified now.
+                            for row in &mut rows[..next_row] {
+                                row.cells[column].push(Outcome::Failed);
+                            }
+                            Outcome::Failed
+                        }),
                 };
-                if !matches!(outcome, Outcome::Measured(_) | Outcome::NotMeasured(_)) {
+                let is_skipped = matches!(outcome, Outcome::NotMeasured(_)) && !step.is_required;
+                if !is_skipped && !matches!(outcome, Outcome::Measured(_)) {
                     ended[column] = Some(outcome.clone());
                 }
                 if is_selected {
@@ -107,19 +110,24 @@ impl Runner<'_> {
         root.close().context("failed to remove the databases")
     }
 
-    fn cell(&self, cell: &Cell, step: &Step, root: &Path) -> Result<Outcome> {
+    fn cell(&self, cell: &Cell, scenario: &Scenario, root: &Path) -> Result<Outcome> {
+        let step = &scenario.steps[cell.step];
         if step.cache == Cache::Warm || self.settings.mode == Mode::Tiny {
-            return cell.spawn(self.settings, None);
+            return cell.spawn(None);
         }
         let limit = files::check_eviction(root).and_then(|()| {
-            let limit = || Limit::new(self.settings.memory_limit);
-            (step.cache == Cache::Limited).then(limit).transpose()
+            let bytes = scenario.tuning.memory_limit;
+            let bytes = bytes.filter(|_| step.cache == Cache::Limited);
+            bytes.map(Limit::new).transpose()
         });
         match limit {
             Ok(limit) => {
                 // Pages that are already cached would also not count against the limit.
-                files::evict(&cell.dir).context("failed to evict the database")?;
-                cell.spawn(self.settings, limit.as_ref())
+                if cell.step > 0 {
+                    files::evict(&cell.dir).context("failed to evict the database")?;
+                }
+                let timeout = self.settings.duration + scenario.grace;
+                cell.spawn(limit.as_ref().map(|limit| (limit, timeout)))
             }
             Err(reason) => Ok(Outcome::NotMeasured(format!("{reason:#}"))),
         }

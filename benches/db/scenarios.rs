@@ -1,16 +1,21 @@
 //! The rows of the comparison, grouped by the database that they run on.
+use std::time::Duration;
+
 use crate::data::{Order, Values};
 use crate::model::{Keys, Shape};
 use crate::settings::{Mode, Settings};
 use crate::shared::database::Tuning;
-use crate::step::Action::{self, Fresh, Warm};
-use crate::step::Metric::{self, Cpu, Disk, Memory, Read, Slowest, Written};
+use crate::step::Action::{self, Crash, Fresh, Idle, Warm};
+use crate::step::Metric::{self, Cpu, Disk, IdleDisk, Memory, Read, Slowest, Threads, Written};
 use crate::step::{Cache, Scenario, Step, Workload};
 use crate::workloads::{self as run, SERIES};
 
 const VALUES: Values = Values::Random(150);
 /// With its key, such a value takes 1 KiB.
 const KIB_VALUES: Values = Values::Random(1000);
+const GRACE: Duration = Duration::from_secs(90);
+/// The additional time that a step of a huge scenario may take per key.
+const HUGE_MICROS_PER_KEY: u64 = 200;
 
 fn row(name: &'static str, title: impl Into<String>, action: Action) -> Step {
     Step {
@@ -20,6 +25,7 @@ fn row(name: &'static str, title: impl Into<String>, action: Action) -> Step {
         action,
         cache: Cache::Warm,
         is_required: false,
+        is_opt_in: false,
         highlights: &[],
     }
 }
@@ -61,8 +67,29 @@ fn scenario(keys: Keys, values: Values, len: u64, mut steps: Vec<Step>) -> Scena
             is_compressible: values == Values::Json,
             ..Tuning::default()
         },
+        grace: GRACE,
         steps,
     }
+}
+
+/// Far more small keys than fit in memory. All steps run under the limit, and only if a filter names them.
+#[rustfmt::skip]
+fn huge(settings: &Settings, order: &str, load: Workload, names: [&'static str; 5]) -> Scenario {
+    let (keys, limit) = (settings.huge_keys, settings.huge_limit);
+    let title = format!("{keys} {order} pairs of 8 + 8 B in {} MiB of memory: load", limit >> 20);
+    let mut huge = scenario(Keys::Integers, Values::Random(8), keys, vec![
+        row(names[0], title, Fresh(load)).required().per_key().show(&[Memory, Disk]),
+        row(names[1], "Then a cold open and first get", Action::Open).show(&[Read, Memory]),
+        row(names[2], "Then gets", Fresh(run::get)).show(&[Read, Memory]),
+        row(names[3], "Then buffered overwrites", Fresh(run::put_buffered)).show(&[Written, Memory]),
+        row(names[4], "Then delete a tenth and compact", Fresh(run::delete_and_compact)).per_key().show(&[Memory, IdleDisk]),
+    ]);
+    for step in &mut huge.steps {
+        (step.cache, step.is_opt_in) = (Cache::Limited, true);
+    }
+    huge.tuning.memory_limit = Some(limit);
+    huge.grace += Duration::from_micros(keys * HUGE_MICROS_PER_KEY);
+    huge
 }
 
 #[rustfmt::skip]
@@ -76,6 +103,9 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
     vec![
         scenario(table, VALUES, 1, vec![
             row("empty", "Create a database, write one key and close", Action::Create).required().show(&[Disk]),
+        ]),
+        scenario(table, VALUES, 1, vec![
+            row("one-key", "Write one key and stay open", Idle(run::load)).required().show(&[Disk, Threads]),
         ]),
         scenario(table, VALUES, keys, vec![
             row("load", "Load in ten transactions", Fresh(run::load)).required().per_key().show(&[Memory]),
@@ -127,6 +157,11 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
             setup("rewrite", run::rewrite),
             row("json-get", "Get of compressible, rewritten rows", Warm(run::get)).show(&[Disk, Memory]),
         ]),
+        scenario(random, Values::Json, keys, vec![
+            row("json-load", "JSON: load in batches of 1,000, then idle", Idle(run::load_without_rewrite))
+                .required().per_key().show(&[IdleDisk]),
+            row("json-fresh-get", "Get of those rows", Warm(run::get)),
+        ]),
         scenario(random, Values::Large, keys.div_ceil(1000).max(5), vec![
             setup("load", run::load),
             row("large-put", "Values of 64 KiB to 1 MiB: durable overwrite", Warm(run::put_durable)).show(&[Written]),
@@ -135,7 +170,14 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
         scenario(Keys::Integers, Values::Random(8), tiny_keys, vec![
             row("tiny-load", format!("{tiny_keys} ascending pairs of 8 + 8 B: load"), Fresh(run::load))
                 .required().per_key(),
+            row("tiny-reopen", "Pairs of 8 + 8 B: open, get and close", Action::Reopen).show(&[Written]),
+            row("tiny-reopen-put", "The same with a durable put", Action::ReopenAndPut).show(&[Written]),
             row("tiny-get", "Pairs of 8 + 8 B: get", Warm(run::get)).show(&[Disk, Memory]),
+        ]),
+        scenario(random, KIB_VALUES, keys / 2, vec![
+            row("load", "", Crash(run::load_without_rewrite)).required(),
+            row("crash-open", format!("{} MiB: cold open and first get after a crash", keys >> 11), Action::Open)
+                .cache(Cache::Cold).show(&[Read]),
         ]),
         Scenario {
             tuning: Tuning { memory_limit: Some(limit), ..Tuning::default() },
@@ -146,5 +188,8 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
                     .cache(Cache::Limited).show(&[Read]),
             ])
         },
+        huge(settings, "ascending", run::load_huge, ["huge-load", "huge-open", "huge-get", "huge-put", "huge-compact"]),
+        huge(settings, "shuffled", run::load_shuffled,
+            ["shuffled-load", "shuffled-open", "shuffled-get", "shuffled-put", "shuffled-compact"]),
     ]
 }

@@ -26,6 +26,9 @@ pub(crate) struct Settings {
     pub(crate) duration: Duration,
     /// In bytes.
     pub(crate) memory_limit: u64,
+    /// The number of keys and the memory limit of the `huge-` and `shuffled-` rows.
+    pub(crate) huge_keys: u64,
+    pub(crate) huge_limit: u64,
     pub(crate) rounds: u64,
     pub(crate) dir: PathBuf,
     pub(crate) contenders: Option<String>,
@@ -54,6 +57,8 @@ impl Settings {
             variable(name).map(parse).transpose()
         };
         let filters = arguments.iter().filter(|word| !word.starts_with('-'));
+        let limit_mib = number("VARVE_BENCH_LIMIT_MIB", 16)?;
+        let huge_keys = if mode == Mode::Tiny { keys } else { 50_000_000 };
         Ok(Self {
             mode,
             is_listing: has("--list"),
@@ -68,7 +73,9 @@ impl Settings {
             },
             duration: number("VARVE_BENCH_SECONDS", 1)?
                 .map_or(Duration::from_millis(millis), Duration::from_secs),
-            memory_limit: number("VARVE_BENCH_LIMIT_MIB", 16)?.unwrap_or(mib) << 20,
+            memory_limit: limit_mib.unwrap_or(mib) << 20,
+            huge_keys: number("VARVE_BENCH_HUGE_KEYS", 200)?.unwrap_or(huge_keys),
+            huge_limit: limit_mib.unwrap_or(256) << 20,
             rounds: number("VARVE_BENCH_ROUNDS", 1)?.unwrap_or(1),
             dir: env::var_os("VARVE_BENCH_DIR").map_or_else(env::temp_dir, Into::into),
             contenders: variable("VARVE_BENCH_ENGINES"),
@@ -86,8 +93,19 @@ impl Settings {
         Ok(())
     }
 
-    pub(crate) fn selects(&self, row: &str) -> bool {
+    pub(crate) fn selects(&self, row: &str, is_opt_in: bool) -> bool {
         let name = format!("db/{row}");
-        self.filters.is_empty() || self.filters.iter().any(|filter| name.contains(filter))
+        let is_wanted = !is_opt_in || self.is_listing || self.mode == Mode::Tiny;
+        let matches =
+            |filter: &String| name.contains(filter) && (is_wanted || !"db/".contains(filter));
+        (self.filters.is_empty() && is_wanted) || self.filters.iter().any(matches)
+    }
+
+    /// How long a database stays open in an idle step.
+    pub(crate) fn idle_time(&self) -> Duration {
+        match self.mode {
+            Mode::Quick => self.duration.max(Duration::from_secs(2)),
+            Mode::Tiny | Mode::Long => self.duration,
+        }
     }
 }

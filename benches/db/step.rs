@@ -13,6 +13,8 @@ use crate::shared::database::Tuning;
 pub(crate) struct Scenario {
     pub(crate) shape: Shape,
     pub(crate) tuning: Tuning,
+    /// How much longer than its duration a step may take under the memory limit.
+    pub(crate) grace: Duration,
     pub(crate) steps: Vec<Step>,
 }
 
@@ -25,8 +27,14 @@ pub(crate) enum Action {
     Fresh(Workload),
     /// Runs after a full scan, which fills the caches.
     Warm(Workload),
+    /// Like `Fresh`, and the database then stays open long enough for the work that its timers start.
+    Idle(Workload),
+    /// Like `Fresh`, but the process exits at once, without closing the database.
+    Crash(Workload),
     /// Opens the database, gets a key and closes it, repeatedly.
     Reopen,
+    /// The same with a durable overwrite before closing.
+    ReopenAndPut,
     /// Opens the database and gets a key, once.
     Open,
     /// Creates a database, writes a key and closes it.
@@ -52,13 +60,15 @@ pub(crate) struct Step {
     pub(crate) cache: Cache,
     /// Whether later steps depend on this one.
     pub(crate) is_required: bool,
+    /// Whether it runs only if a filter names it.
+    pub(crate) is_opt_in: bool,
     /// The metrics that the summary shows in addition to the time.
     pub(crate) highlights: &'static [Metric],
 }
 
 impl Step {
     pub(crate) fn is_selected(&self, settings: &Settings) -> bool {
-        !self.title.is_empty() && settings.selects(self.name)
+        !self.title.is_empty() && settings.selects(self.name, self.is_opt_in)
     }
 }
 
@@ -72,10 +82,12 @@ pub(crate) enum Metric {
     Disk,
     Memory,
     Slowest,
+    IdleDisk,
+    Threads,
 }
 
 impl Metric {
-    pub(crate) const ALL: [Self; 7] = [
+    pub(crate) const ALL: [Self; 9] = [
         Self::Time,
         Self::Cpu,
         Self::Read,
@@ -83,6 +95,8 @@ impl Metric {
         Self::Disk,
         Self::Memory,
         Self::Slowest,
+        Self::IdleDisk,
+        Self::Threads,
     ];
 }
 

@@ -4,12 +4,13 @@ use std::time::Duration;
 use anyhow::{Result, anyhow};
 
 use crate::client::Client;
-use crate::data::Zipf;
+use crate::data::{Zipf, permute};
 use crate::meter::Timing;
 use crate::shared::database::Commit::{Buffered, Durable};
 
 pub(crate) const SERIES: u64 = 100;
 const BATCH_KEYS: u64 = 1000;
+const HUGE_BATCH_KEYS: u64 = 10_000;
 const THREADS: u64 = 8;
 
 /// Repeats one operation for `duration`.
@@ -47,8 +48,36 @@ pub(crate) fn load_at_once(client: &mut Client<'_>, _: Duration) -> Result<Timin
 
 /// Ends with a rewrite, so that no log of the load is left to replay under the memory limit.
 pub(crate) fn load_in_batches(client: &mut Client<'_>, duration: Duration) -> Result<Timing> {
-    insert(client, client.model.shape.len, BATCH_KEYS)?;
+    load_without_rewrite(client, duration)?;
     rewrite(client, duration)
+}
+
+pub(crate) fn load_without_rewrite(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    insert(client, client.model.shape.len, BATCH_KEYS)
+}
+
+pub(crate) fn load_huge(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    insert(client, client.model.shape.len, HUGE_BATCH_KEYS)
+}
+
+/// Loads the same integer keys as [`load_huge`], in random order.
+pub(crate) fn load_shuffled(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    let len = client.model.shape.len;
+    batches(len, HUGE_BATCH_KEYS, |count| {
+        let numbers = client.model.extend(count);
+        let ids: Vec<_> = numbers.map(|number| permute(number, len, 0)).collect();
+        client.overwrite(&ids, Durable).map(|()| count)
+    })
+}
+
+/// Deletes the first tenth of the keys, and returns their space to the file system.
+pub(crate) fn delete_and_compact(client: &mut Client<'_>, _: Duration) -> Result<Timing> {
+    let total = client.model.shape.len / 10;
+    let deleted = batches(total, BATCH_KEYS, |n| {
+        client.insert(0, n, Durable).map(|()| n)
+    })?;
+    client.db.start_maintenance()?;
+    Ok(deleted.then(Timing::once(|| client.db.rewrite().map(|()| 0))?))
 }
 
 /// Keys are drawn at random, so a few rows of every age survive. Overwriting each key in turn would let whole pages

@@ -27,6 +27,11 @@ pub(crate) fn anonymous_bytes(pid: u32) -> Option<u64> {
     Some(field(format!("/proc/{pid}/status"), "RssAnon:")? * 1024)
 }
 
+/// The threads of this process, besides the main one.
+pub(crate) fn background_threads() -> Option<u64> {
+    field("/proc/self/status", "Threads:")?.checked_sub(1)
+}
+
 /// The number after `name` at the start of a line.
 pub(crate) fn field(file: impl AsRef<std::path::Path>, name: &str) -> Option<u64> {
     let text = std::fs::read_to_string(file).ok()?;
