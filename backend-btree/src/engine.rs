@@ -21,39 +21,41 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use varve_backend::bbolt::{ELEMENT_LEN, META_LEN, Meta, NO_FREELIST};
+use varve_backend::bbolt::{ELEMENT_LEN, META_LEN, Meta};
 use varve_backend::{
-    Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, Reclaimed, Result, ScrubPosition,
-    Sizes, Snapshot,
+    Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, IndexAccess, IndexFile, Reclaimed,
+    Result, ScrubPosition, Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, File, HintFile, Map, RealFs, open_hint, replace_hint};
 
 use crate::check::{CheckReport, check};
 use crate::checksums::file::ChecksumFile;
+use crate::checksums::space::StoredSpace;
 use crate::export::FileExport;
 use crate::freelist::{FreeList, Run};
 use crate::generations::Generations;
 use crate::live::LivePages;
 use crate::open::open;
-use crate::options::{BtreeOptions, FreelistType};
+use crate::options::BtreeOptions;
 use crate::out::grown_len;
 use crate::page::Pages;
 use crate::read_ahead::ReadAhead;
 use crate::readers::{Registry, State};
-use crate::single_child::has_single_child;
-use crate::slack::{self, Slack};
+use crate::slack;
 use crate::source::{MappedSource, PageSource, PreadSource};
 use crate::view::BtreeSnapshot;
-use crate::walk::{PageSet, claim, each_run, freelist_run};
 use density::Density;
+use space::Space;
 
 mod checkpoint;
 mod density;
 mod embedded_log;
+mod index_file;
 mod integrity;
 mod reclaim;
 mod recovery;
 mod sidecar;
+mod space;
 mod trim;
 mod write;
 
@@ -91,6 +93,8 @@ enum Mode {
 struct Writer {
     free: FreeList,
     live: LivePages,
+    /// Until [`BtreeEngine::read_space`] has read it, `free` and `live` are not valid.
+    unread_space: Option<StoredSpace>,
     density: Density,
     /// Opening found a branch with a single child, and no commit has merged all of them yet.
     needs_merging: bool,
@@ -122,11 +126,12 @@ impl BtreeEngine {
     fn open_as(fs: DynFs, path: &Path, options: BtreeOptions, mode: Mode) -> Result<Self> {
         let (working_dir, fs) = (fs.working_dir(), varve_vfs::anchor(&fs, path));
         let mut opened = open(&fs, path, &options)?;
-        let mut checksums = ChecksumFile::new(fs.clone(), sidecar::beside(path, ".sums"));
+        let (sums, is_standalone) = (sidecar::beside(path, ".sums"), mode == Mode::Standalone);
+        let mut checksums = ChecksumFile::new(fs.clone(), sums, is_standalone);
         let stored_txid = opened.meta.txid;
-        let token = match mode {
+        let log = match mode {
             Mode::Plain => None,
-            Mode::Checksums => Some(recovery::read_token(&opened, path)?),
+            Mode::Checksums => Some(recovery::log_ref(&*opened.file, &opened.meta, path)?),
             Mode::Standalone => Some(recovery::recover_meta(&mut opened, path, &checksums)?),
         };
         let meta = opened.meta;
@@ -149,36 +154,52 @@ impl BtreeEngine {
             generations: None,
             defers_verification: false,
         };
-        let checksum_file_error = match token {
-            Some(token) => integrity::attach_checksums(
+        let checksum_file_error = match log {
+            Some(log) => integrity::attach_checksums(
                 &mut checksums,
-                token,
+                log,
                 &meta,
                 &mut pages,
                 options.read_only,
             )?,
             None => None,
         };
-        let (mut free, mut slack, mut freelist_page, mut needs_merging) = Default::default();
         let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
-        if !options.read_only {
-            let listed = sidecar::read(&fs, &*file, &options, &free_list, &meta, &pages);
-            // Reading the pages of a recovered commit shows that this file has them.
-            let is_recovered = meta.txid != stored_txid;
-            (free, slack, freelist_page, needs_merging) = match listed.filter(|_| !is_recovered) {
-                Some((free, slack)) => (free, slack, None, false),
-                None => find_free_pages(&pages, &meta, options.freelist_type)?,
-            };
-            if let Some(token) = token.filter(|_| is_recovered) {
-                recovery::write_meta(&*file, path, &meta, token)?;
+        // Reading the pages of a recovered commit shows that this file has them.
+        let is_recovered = meta.txid != stored_txid;
+        let unread_space = checksums
+            .take_space(&meta)
+            .filter(|_| !is_recovered && !options.read_only);
+        let space = match &unread_space {
+            Some(stored) => Space::of(&stored.summary),
+            None if options.read_only => Space::default(),
+            None => match sidecar::read(&fs, &*file, &options, &free_list, &meta, &pages) {
+                Some((free, slack)) if !is_recovered => Space {
+                    free,
+                    slack,
+                    ..Space::default()
+                },
+                _ => space::walk(&pages, &meta, options.freelist_type)?,
+            },
+        };
+        if is_standalone && !options.read_only {
+            if let Some(log) = log.filter(|_| is_recovered) {
+                recovery::write_meta(&*file, path, &meta, log)?;
             }
+            checksums.drop_interrupted_commit()?;
         }
-        if mode == Mode::Standalone && !options.read_only {
-            checksums.start_copying_meta()?;
-        }
-        pages.generations = (mode == Mode::Standalone)
-            .then(|| Generations::new(meta.txid, meta.high_water, free.runs()));
-        let state = State::new(meta, pages, free.free_pages(), checksums.stamp());
+        pages.generations = is_standalone.then(|| Generations::new(meta.txid));
+        let (live, free_pages) = match &unread_space {
+            Some(stored) => (
+                LivePages::default(),
+                meta.high_water - 2 - stored.summary.live_pages,
+            ),
+            None => (
+                LivePages::new(meta.high_water, space.free.runs()),
+                space.free.free_pages(),
+            ),
+        };
+        let state = State::new(meta, pages, free_pages, checksums.stamp());
         Ok(Self {
             checksum_file_error,
             file,
@@ -190,17 +211,18 @@ impl BtreeEngine {
             registry: Registry::new(state),
             file_len,
             writer: Mutex::new(Writer {
-                live: LivePages::new(meta.high_water, free.runs()),
-                density: Density::new(slack),
-                needs_merging,
-                free,
+                live,
+                unread_space,
+                density: Density::new(space.slack),
+                needs_merging: space.needs_merging,
+                free: space.free,
                 failure: None,
-                freelist_page,
+                freelist_page: space.freelist_page,
                 previous_high_water: meta.high_water,
                 search_below: None,
                 buffer: Vec::new(),
                 free_list,
-                checksums: token.map(|_| checksums),
+                checksums: log.map(|_| checksums),
             }),
         })
     }
@@ -245,10 +267,11 @@ impl BtreeEngine {
     }
 
     /// Rejects further commits. Also saves the freelist sidecar, if sidecars are enabled and there
-    /// has been a commit. The database file is valid without this call.
+    /// has been a commit. A standalone file instead gets a checkpoint of its checksums, if many have
+    /// changed since the last one. The database file is valid without this call.
     pub fn close(&self) -> Result<()> {
         let mut writer = self.writer.lock();
-        self.put_sidecar(&mut writer)?;
+        self.save_for_reopening(&mut writer)?;
         writer
             .failure
             .get_or_insert_with(|| ErrorKind::Closed.into());
@@ -286,11 +309,16 @@ impl BtreeEngine {
         Ok(())
     }
 
-    fn put_sidecar(&self, writer: &mut Writer) -> Result<()> {
-        if writer.failure.is_some() || !self.options.sidecars || self.options.read_only {
-            return Ok(());
+    fn save_for_reopening(&self, writer: &mut Writer) -> Result<()> {
+        if writer.failure.is_some() || self.options.read_only {
+            Ok(())
+        } else if self.registry.newest().pages.generations.is_some() {
+            self.commit_for_reopening(writer)
+        } else if self.options.sidecars {
+            sidecar::put(self, writer)
+        } else {
+            Ok(())
         }
-        sidecar::put(self, writer)
     }
 
     fn refuse_if_unusable(&self, writer: &Writer) -> Result<()> {
@@ -387,9 +415,14 @@ impl Engine for BtreeEngine {
         // The next commit would restore the room to grow.
         let room = grown_len(total, self.options.grow_bytes) - total;
         let len = self.file_len.load(Ordering::Relaxed);
-        let live_pages = writer.live.count();
+        let live_pages = writer.live_pages();
         let unused = total.max(len.saturating_sub(room)) - (2 + live_pages) * self.page_size;
         unused.saturating_add(writer.density.slack.removable(live_pages))
+    }
+
+    /// It moves nodes into free pages of the same file.
+    fn relocation_bytes(&self) -> u64 {
+        0
     }
 
     fn bytes_copied_by_delete(&self, row_bytes: usize) -> usize {
@@ -427,13 +460,17 @@ impl Engine for BtreeEngine {
         Some(Box::new(hint??))
     }
 
+    fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
+        index_file::open(self, access)
+    }
+
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
         embedded_log::find(self)
     }
 
     fn prepare_reopening(&self) {
-        // A failed sidecar only costs the next open a walk.
-        drop(self.put_sidecar(&mut self.writer.lock()));
+        // A failure only slows down the next open.
+        drop(self.save_for_reopening(&mut self.writer.lock()));
     }
 }
 
@@ -475,35 +512,11 @@ fn make_source(
     }))
 }
 
-/// Walks the tree: what it does not reach is free. A persisted list is not believed, but its own pages
-/// are in use until the next commit lets go of them. Also sums up the slack, and returns whether a branch has a single
-/// child.
-fn find_free_pages(
-    pages: &Pages,
-    meta: &Meta,
-    kind: FreelistType,
-) -> Result<(FreeList, Slack, Option<Run>, bool)> {
-    let mut seen = PageSet::new(meta.high_water);
-    let list = match meta.freelist {
-        NO_FREELIST => None,
-        id => Some(freelist_run(pages, id)?),
-    };
-    if let Some(run) = list {
-        claim(pages, &mut seen, run)?;
-    }
-    let (mut slack, mut needs_merging) = (0, false);
-    each_run(pages, meta.root, &mut |run, node| {
-        slack += slack::of_node(node, pages.page_size);
-        needs_merging |= has_single_child(node);
-        claim(pages, &mut seen, run)
-    })?;
-    let free = FreeList::new(kind, seen.gaps().into_iter());
-    Ok((free, Slack::new(slack), list, needs_merging))
-}
-
 impl Drop for BtreeEngine {
     fn drop(&mut self) {
-        // A failed sidecar only costs the next open a walk.
-        drop(self.close());
+        // A failure only slows down the next open. A panic may have left a commit half done.
+        if !std::thread::panicking() {
+            drop(self.close());
+        }
     }
 }

@@ -42,6 +42,7 @@ mod slack;
 mod slice;
 mod snapshot;
 mod source;
+mod sparse;
 mod split;
 mod view;
 mod walk;

@@ -35,6 +35,50 @@ impl LivePages {
         live
     }
 
+    /// The pages in `words` after `changes`, each of which adds or removes a run. Pages past the words are ignored.
+    pub(crate) fn restore(mut words: Vec<u64>, changes: &[(Run, bool)]) -> Self {
+        let limit = words.len() as u64 * 64;
+        for (run, is_live) in changes.iter().filter(|(run, _)| run.start < limit) {
+            let len = run.len.min(limit - run.start);
+            for (at, mask) in masks(Run { len, ..*run }) {
+                words[at] = if *is_live {
+                    words[at] | mask
+                } else {
+                    words[at] & !mask
+                };
+            }
+        }
+        let count = words.iter().map(|word| u64::from(word.count_ones())).sum();
+        Self { words, count }
+    }
+
+    /// Bit `i` of word `w` is set if page `64 * w + i` is live.
+    pub(crate) fn words(&self) -> &[u64] {
+        &self.words
+    }
+
+    /// The maximal runs below `high_water` that are neither live nor meta pages.
+    pub(crate) fn gaps(&self, high_water: u64) -> Vec<Run> {
+        // The first page from `page` on whose bit is set in the words XORed with `flip`.
+        let next = |mut page: u64, flip: u64| {
+            while page < high_water {
+                let word = self.word(usize::try_from(page / 64).unwrap_or(usize::MAX));
+                match (word ^ flip) >> (page % 64) {
+                    0 => page = (page / 64 + 1) * 64,
+                    bits => return high_water.min(page + u64::from(bits.trailing_zeros())),
+                }
+            }
+            high_water
+        };
+        let (mut gaps, mut start) = (Vec::new(), next(2, u64::MAX));
+        while start < high_water {
+            let len = next(start, 0) - start;
+            gaps.push(Run { start, len });
+            start = next(start + len, u64::MAX);
+        }
+        gaps
+    }
+
     pub(crate) fn count(&self) -> u64 {
         self.count
     }

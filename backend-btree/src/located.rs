@@ -92,6 +92,9 @@ impl<'a> LocatedRows<'a> {
             start: u16::try_from(offset - self.pages.offset(page)).ok()?,
             len: u16::try_from(row.len()).ok()?,
         };
+        let last = (offset + u64::from(extent.len).saturating_sub(1))
+            >> self.pages.page_size.trailing_zeros();
+        (page..=last).for_each(|page| self.generations.confirm(page));
         let checksum = self.seed(extent, entry.key.len())? ^ crc32fast::hash(row);
         let range = u32::from(extent.start) << 16 | u32::from(extent.len);
         Some([extent.page, range, checksum])

@@ -182,7 +182,7 @@ impl Pages {
         let Some(table) = &self.checksums else {
             return Ok(());
         };
-        let (expected, found) = (table.get(id), checksum(bytes));
+        let (expected, found) = (table.get(id)?, checksum(bytes));
         if expected == found {
             return Ok(());
         }

@@ -10,7 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::{Batch, Bucket, Direction, ErrorKind, KeyRange, Locator, Result, Stamp};
+use crate::{
+    Batch, Bucket, Direction, ErrorKind, IndexAccess, IndexFile, KeyRange, Locator, Result, Stamp,
+};
 
 /// [`Engine::reclaim_with`] ends after this many steps even if each gains a little, because writers may keep freeing space.
 const MAX_RECLAIM_STEPS: usize = 1000;
@@ -120,6 +122,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
         sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
     }
 
+    /// The free disk space that [`reclaim`](Self::reclaim) may need for copies before it frees any. The default is the size
+    /// of all live data.
+    fn relocation_bytes(&self) -> u64 {
+        self.sizes().in_use_bytes
+    }
+
     /// An estimate of the bytes that a commit copies to delete one row among others that have `row_bytes` of key and
     /// value each. The copies need space until the commit ends, so a caller may spread its deletions over several commits. The
     /// default, for engines that delete without copying, is 0.
@@ -162,6 +170,13 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// changed the store since.
     fn hint(&self) -> Option<Hint> {
         None
+    }
+
+    /// Opens the file in which `varve-mvcc` keeps its key index. The default has none, so the index stays in memory and each
+    /// open reads all rows. A read-only engine must not create or change a file. An engine that wraps another one should
+    /// forward this call.
+    fn open_index(&self, _access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
+        Err(std::io::ErrorKind::Unsupported.into())
     }
 
     /// The write-ahead log that `varve-mvcc`'s `Db` has left beside this engine's files, if there is one. It may have

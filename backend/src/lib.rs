@@ -36,6 +36,7 @@ mod copy;
 mod engine;
 mod error;
 mod image;
+mod index_file;
 mod limits;
 mod locator;
 mod memory;
@@ -57,6 +58,7 @@ pub use engine::{
 };
 pub use error::{Error, ErrorKind, Result};
 pub use image::ImageExport;
+pub use index_file::{IndexAccess, IndexFile};
 pub use limits::{MAX_KEY_LEN, MAX_VALUE_LEN};
 pub use locator::Locator;
 pub use memory::MemoryEngine;

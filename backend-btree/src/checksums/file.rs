@@ -6,108 +6,174 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use varve_backend::bbolt::Meta;
-use varve_backend::{Error, ErrorKind, Result, Stamp};
-use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
+use varve_backend::{Error, Result, Stamp};
+use varve_vfs::{DynFs, OpenOptions, parent_dir};
 
+use super::checkpoint::{Checkpoint, MIN_TAIL_BYTES};
 use super::meta_copy::MetaCopy;
-use super::stamp::{self, StampReader};
-use super::{RunChecksum, Table};
+use super::record::{ENTRY_LEN, LogFile, Reader, Writer};
+use super::replay::replay;
+use super::space::{StoredSpace, Summary, freed_entries};
+use super::{CHUNK_PAGES, RunChecksum, Table, position, stamp};
 use crate::freelist::Run;
+use crate::live::LivePages;
 use crate::out::is_storage_full;
 
-/// Length and CRC-32 of the body.
-const HEADER_LEN: usize = 8;
-const ENTRY_LEN: usize = 16;
-/// Limits the memory for encoding a large commit or the whole table.
-const RECORD_ENTRIES: usize = 4096;
 /// The log is rewritten once it is this much larger than twice the table.
 const SLACK_BYTES: u64 = 64 << 10;
+/// Walking a smaller tree takes less time than the commit that would avoid it.
+const MIN_CHECKPOINT_PAGES: u64 = 256;
 
-type Log = (Box<dyn File>, u64);
+/// A log and the end of its newest record.
+type Log = (LogFile, u64);
+
+/// What a meta page stores about the log, in its padding.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct LogRef {
+    /// 0 if the commit has no checksums.
+    pub(crate) token: u64,
+    /// The offset of a checkpoint before the commit, or 0. It is only a hint, because a rewrite moves checkpoints.
+    pub(crate) checkpoint: u64,
+}
+
+impl LogRef {
+    pub(crate) const LEN: usize = 16;
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        [self.token, self.checkpoint].map(u64::to_le_bytes).concat()
+    }
+
+    pub(crate) fn decode(bytes: &[u8; Self::LEN]) -> Self {
+        let word = |at: usize| u64::from_le_bytes(bytes.as_chunks().0[at]);
+        Self {
+            token: word(0),
+            checkpoint: word(1),
+        }
+    }
+}
+
+/// The newest commit, which a checkpoint or a rewrite stores.
+#[derive(Clone, Copy)]
+pub(crate) struct Previous<'a> {
+    pub(crate) table: &'a Table,
+    pub(crate) live: &'a LivePages,
+    pub(crate) summary: Summary,
+}
+
+impl<'a> Previous<'a> {
+    fn parts(self) -> (&'a Table, &'a LivePages, u64) {
+        (self.table, self.live, self.summary.high_water)
+    }
+}
 
 /// What the log stores of a commit.
 #[derive(Clone, Copy)]
 pub(crate) struct Commit<'a> {
     pub(crate) written: &'a [RunChecksum],
+    pub(crate) freed: &'a [Run],
     pub(crate) meta: &'a Meta,
     pub(crate) stamp: Option<Stamp>,
+    pub(crate) summary: Summary,
+}
+
+/// What a full disk has done to the log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Status {
+    Current,
+    /// It lacks commits, and [`ChecksumFile::commit_if_space`] does not try to write.
+    Suspended,
+    /// It lacks commits.
+    Obsolete,
 }
 
 #[derive(Debug)]
 pub(crate) struct ChecksumFile {
     fs: DynFs,
     path: PathBuf,
-    /// The open log and the end of its newest record; `None` if the next commit has to rewrite it.
+    /// `None` if the next commit has to rewrite it.
     log: Option<Log>,
     /// The token of the newest commit; 0 if it has none.
     token: u64,
-    copies_meta: bool,
+    /// Whether the log also stores meta pages, free pages and checkpoints.
+    is_standalone: bool,
     /// The newest copy, which a rewrite keeps.
     meta_copy: Option<MetaCopy>,
     /// The stamp of the newest stored commit, which a rewrite keeps too.
     stamp: Option<Stamp>,
-    /// The log lacks commits that were made on a full disk.
-    is_obsolete: bool,
-    /// [`Self::commit_if_space`] does not try to write.
-    is_suspended: bool,
+    /// `None` if the next commit of a standalone file has to write a complete one.
+    checkpoint: Option<Checkpoint>,
+    wants_checkpoint: bool,
+    /// That of the newest stored commit.
+    summary: Option<Summary>,
+    space: Option<StoredSpace>,
+    status: Status,
 }
 
 impl ChecksumFile {
-    pub(crate) fn new(fs: DynFs, path: PathBuf) -> Self {
+    pub(crate) fn new(fs: DynFs, path: PathBuf, is_standalone: bool) -> Self {
         Self {
             fs,
             path,
             log: None,
             token: 0,
-            copies_meta: false,
+            is_standalone,
             meta_copy: None,
             stamp: None,
-            is_obsolete: false,
-            is_suspended: false,
+            checkpoint: None,
+            wants_checkpoint: false,
+            summary: None,
+            space: None,
+            status: Status::Current,
         }
     }
 
-    /// The table of the commit with the nonzero `token`. Fails if the file does not have it intact.
-    pub(crate) fn load(&mut self, token: u64, pages: u64, read_only: bool) -> Result<Table> {
+    pub(crate) fn new_table(&self) -> Table {
+        Table::new(self.is_standalone)
+    }
+
+    fn open(&self, path: &Path, options: OpenOptions) -> Result<LogFile> {
+        let file = self.fs.open(path, options);
+        Ok(LogFile {
+            file: file.map_err(|error| Error::io("open", path, error))?.into(),
+            path: self.path.as_path().into(),
+        })
+    }
+
+    /// The table of the commit with a nonzero token. Fails if the file does not have it intact, but the chunks of a
+    /// standalone file's checkpoint are verified only when they are read.
+    pub(crate) fn load(&mut self, commit: LogRef, pages: u64, read_only: bool) -> Result<Table> {
         // If this fails, a rewritten log must still match the meta page, in case its next commit is interrupted.
-        self.token = token;
+        self.token = commit.token;
         let options = if read_only {
             OpenOptions::read_only()
         } else {
             OpenOptions::read_write()
         };
-        let file = self
-            .fs
-            .open(&self.path, options)
-            .map_err(|error| Error::io("open", &self.path, error))?;
-        let bytes = read_all(&*file).map_err(|error| Error::io("read", &self.path, error))?;
-        let table = Table::new(pages);
-        let (mut rest, mut stamp) = (&bytes[..], StampReader::default());
-        loop {
-            let each = |entry| {
-                table.set(entry);
-                stamp.read(entry);
-            };
-            let (record_token, next) =
-                read_record(rest, each).map_err(|found| ErrorKind::Corrupt {
-                    path: self.path.clone(),
-                    offset: (bytes.len() - rest.len()) as u64,
-                    what: "checksum log",
-                    expected: "records up to the database's last commit".to_owned(),
-                    found: found.to_owned(),
-                })?;
-            rest = next;
-            if record_token == token {
-                break;
-            }
-            if record_token != 0 {
-                // A commit without a stamp is from a release that did not keep it up to date.
-                stamp = StampReader::default();
-            }
+        let log = self.open(&self.path, options)?;
+        let from = |offset| replay(&log, offset, (commit.token, pages), self.is_standalone);
+        let checkpoint = Some(commit.checkpoint).filter(|at| *at > 0 && self.is_standalone);
+        let replayed = match checkpoint.map(from) {
+            Some(Ok(replayed)) => replayed,
+            _ => from(0)?,
+        };
+        (self.stamp, self.checkpoint) = (replayed.stamp, replayed.checkpoint);
+        (self.log, self.space) = (Some((log, replayed.end)), replayed.space);
+        Ok(replayed.table)
+    }
+
+    /// The live pages of the loaded commit, if the log has them and `meta` is that commit's.
+    pub(crate) fn take_space(&mut self, meta: &Meta) -> Option<StoredSpace> {
+        let space = self.space.take().filter(|space| space.describes(meta));
+        self.summary = space.as_ref().map(|space| space.summary);
+        if space.is_none() {
+            self.distrust_checkpoint();
         }
-        self.stamp = stamp.finish();
-        self.log = Some((file, (bytes.len() - rest.len()) as u64));
-        Ok(table)
+        space
+    }
+
+    /// Makes the next commit write a complete checkpoint, because the live pages did not come from the last one.
+    pub(crate) fn distrust_checkpoint(&mut self) {
+        self.checkpoint = None;
     }
 
     /// The stamp of the commit that was loaded or stored last.
@@ -118,14 +184,15 @@ impl ChecksumFile {
     /// Writes a new log for a copy of a commit, and returns the token for the copy's meta pages.
     pub(crate) fn create(mut self, table: &Table, pages: u64, stamp: Stamp) -> Result<u64> {
         self.stamp = Some(stamp);
-        self.rewrite(table, pages, None)?;
+        self.rewrite((table, pages), None, None)?;
         Ok(self.token)
     }
 
-    /// Reads the file as the next opening would.
+    /// Reads all of the file, up to the newest commit.
     pub(crate) fn verify(&self, pages: u64) -> Result<()> {
         if self.is_stored() {
-            Self::new(self.fs.clone(), self.path.clone()).load(self.token, pages, true)?;
+            let log = self.open(&self.path, OpenOptions::read_only())?;
+            replay(&log, 0, (self.token, pages), false)?;
         }
         Ok(())
     }
@@ -135,12 +202,9 @@ impl ChecksumFile {
         self.log.is_some()
     }
 
-    /// Adds a copy of the meta page to each further commit.
-    ///
-    /// The records of an interrupted commit are removed, because its pages are about to be reused.
-    pub(crate) fn start_copying_meta(&mut self) -> Result<()> {
-        self.copies_meta = true;
-        let truncate = |(file, end): &(Box<dyn File>, u64)| {
+    /// Removes the records of an interrupted commit, because its pages are about to be reused.
+    pub(crate) fn drop_interrupted_commit(&self) -> Result<()> {
+        let truncate = |(LogFile { file, .. }, end): &Log| {
             if file.len()? > *end {
                 file.set_len(*end)?;
                 file.sync_all()?;
@@ -153,69 +217,131 @@ impl ChecksumFile {
 
     /// The meta page and token of the commit after `previous`, if the log has all its records and a copy.
     pub(crate) fn commit_after(&self, previous: &Meta, token: u64) -> Result<Option<(Meta, u64)>> {
-        let bytes = match self.fs.read(&self.path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read.map_err(|error| Error::io("read", &self.path, error))?,
-        };
-        let (mut rest, mut copy) = (&bytes[..], MetaCopy::default());
-        while let Ok((record_token, next)) = read_record(rest, |entry| copy.read(entry)) {
-            if record_token != 0
+        let exists = self.fs.exists(&self.path);
+        if !exists.map_err(|error: io::Error| Error::io("stat", &self.path, error))? {
+            return Ok(None);
+        }
+        let log = self.open(&self.path, OpenOptions::read_only())?;
+        let (mut reader, mut copy) = (Reader::at(&log, 0)?, MetaCopy::default());
+        while let Ok(record) = reader.next()? {
+            record.entries().for_each(|entry| copy.read(entry));
+            if record.token != 0
                 && let Some(meta) = copy.after(previous, token)
             {
-                return Ok(Some((meta, record_token)));
+                return Ok(Some((meta, record.token)));
             }
-            rest = next;
         }
         Ok(None)
     }
 
-    /// Durably adds a commit and returns its token. `table` and `pages` describe the previous commit.
-    pub(crate) fn commit(&mut self, table: &Table, pages: u64, commit: Commit<'_>) -> Result<u64> {
-        let limit = 2 * pages * ENTRY_LEN as u64 + SLACK_BYTES;
-        let (file, end) = match self.log.take() {
-            Some((file, end)) if end <= limit => (file, end),
-            old => self.rewrite(table, pages, old)?,
+    /// Call this before closing. Returns whether one more commit would spare the next opening much work, or store what
+    /// `summary` has learned from repacking and merging.
+    pub(crate) fn prepare_last_commit(&mut self, summary: Summary) -> bool {
+        let Some((_, end)) = self.log.as_ref().filter(|_| self.is_standalone) else {
+            return false;
         };
-        let stamped = stamp::entries(commit.stamp.as_ref());
-        let entries = commit.written.iter().copied().chain(stamped);
-        let token = next_token(self.token, entries.clone());
-        let copy = self
-            .copies_meta
-            .then(|| MetaCopy::new(self.token, commit.meta));
-        let copied = copy.into_iter().flat_map(MetaCopy::entries);
-        let appended = append(&*file, end, token, entries.chain(copied));
-        match appended.map_err(|error| Error::io("write", &self.path, error)) {
-            Ok(end) => self.log = Some((file, end)),
-            Err(error) => {
-                // A retry then needs no space for a rewrite.
-                if error.is_shortage() && file.set_len(end).is_ok() {
-                    self.log = Some((file, end));
+        self.wants_checkpoint = match &self.checkpoint {
+            Some(checkpoint) => end - checkpoint.end > MIN_TAIL_BYTES,
+            None => summary.high_water >= MIN_CHECKPOINT_PAGES,
+        };
+        let learned = |of: Summary| (of.needs_merging, of.slack.removable(of.live_pages));
+        let is_stale = |stored| learned(stored) != learned(summary);
+        self.wants_checkpoint || self.summary.is_some_and(is_stale)
+    }
+
+    /// Durably adds a commit.
+    pub(crate) fn commit(&mut self, previous: Previous<'_>, commit: Commit<'_>) -> Result<LogRef> {
+        let pages = previous.summary.high_water;
+        let limit = 2 * pages * ENTRY_LEN as u64 + SLACK_BYTES;
+        let (log, end) = match self.log.take() {
+            Some((log, end)) if end <= limit => (log, end),
+            old => {
+                previous.table.read_all(pages)?;
+                let space = self.is_standalone.then_some(previous);
+                self.rewrite((previous.table, pages), space, old)?
+            }
+        };
+        let is_due = |old: &Checkpoint| {
+            (self.wants_checkpoint && old.end + MIN_TAIL_BYTES < end) || old.is_outdated(end, pages)
+        };
+        let mut with_checkpoint = self.is_standalone && self.checkpoint.as_ref().is_none_or(is_due);
+        loop {
+            let checkpoint = with_checkpoint.then_some(previous);
+            let error = match self.append(Writer::at(&log, end), checkpoint, commit) {
+                Ok(end) => {
+                    self.log = Some((log, end));
+                    return Ok(LogRef {
+                        token: self.token,
+                        checkpoint: self.checkpoint.as_ref().map_or(0, |newest| newest.offset),
+                    });
                 }
+                Err(error) => error,
+            };
+            if !error.is_shortage() || log.file.set_len(end).is_err() {
+                return Err(error);
+            }
+            // The commit alone may fit.
+            if !std::mem::take(&mut with_checkpoint) {
+                // A retry then needs no space for a rewrite.
+                self.log = Some((log, end));
                 return Err(error);
             }
         }
+    }
+
+    /// Returns the new end of the log. Changes nothing in memory unless it succeeds.
+    fn append(
+        &mut self,
+        mut writer: Writer<'_>,
+        checkpoint: Option<Previous<'_>>,
+        commit: Commit<'_>,
+    ) -> Result<u64> {
+        let old = self.checkpoint.as_ref();
+        let write = |previous: Previous<'_>| Checkpoint::write(&mut writer, old, previous.parts());
+        let checkpoint = checkpoint.map(write).transpose()?;
+
+        let summary = self.is_standalone.then_some(commit.summary);
+        let freed = if self.is_standalone {
+            commit.freed
+        } else {
+            &[]
+        };
+        let stamped = stamp::entries(commit.stamp.as_ref());
+        let entries = commit.written.iter().copied().chain(stamped);
+        let entries = entries.chain(freed_entries(freed));
+        let entries = entries.chain(summary.into_iter().flat_map(Summary::entries));
+        let token = next_token(self.token, entries.clone());
+        let copy = summary.map(|_| MetaCopy::new(self.token, commit.meta));
+        let copied = copy.into_iter().flat_map(MetaCopy::entries);
+        let end = writer.commit(token, entries.chain(copied))?;
+
         (self.token, self.meta_copy, self.stamp) = (token, copy, commit.stamp);
-        (self.is_obsolete, self.is_suspended) = (false, false);
-        Ok(token)
+        (self.summary, self.status, self.wants_checkpoint) = (summary, Status::Current, false);
+        self.checkpoint = checkpoint.or(self.checkpoint.take());
+        if let Some(checkpoint) = &mut self.checkpoint {
+            for entry in commit.written {
+                checkpoint.add(*entry);
+            }
+        }
+        Ok(end)
     }
 
     /// Like [`Self::commit`], but returns the token 0 from the first time that the disk is full until [`Self::resume`].
     /// The table in memory stays valid, and the next stored commit writes all of it.
     pub(crate) fn commit_if_space(
         &mut self,
-        table: &Table,
-        pages: u64,
+        previous: Previous<'_>,
         commit: Commit<'_>,
-    ) -> Result<u64> {
-        if self.is_suspended {
-            return Ok(0);
+    ) -> Result<LogRef> {
+        if self.status == Status::Suspended {
+            return Ok(LogRef::default());
         }
-        match self.commit(table, pages, commit) {
+        match self.commit(previous, commit) {
             Err(error) if is_storage_full(&error) => {
                 drop(self.fs.remove_file(&temporary(&self.path)));
                 (self.log, self.token, self.meta_copy) = (None, 0, None);
-                (self.is_obsolete, self.is_suspended) = (true, true);
-                Ok(0)
+                (self.checkpoint, self.status) = (None, Status::Suspended);
+                Ok(LogRef::default())
             }
             result => result,
         }
@@ -223,48 +349,68 @@ impl ChecksumFile {
 
     /// Returns whether commits were made without stored checksums.
     pub(crate) fn resume(&mut self) -> bool {
-        std::mem::take(&mut self.is_suspended)
+        let was_suspended = self.status == Status::Suspended;
+        if was_suspended {
+            self.status = Status::Obsolete;
+        }
+        was_suspended
     }
 
-    fn meta_entries(&self) -> impl Iterator<Item = RunChecksum> {
-        self.meta_copy.into_iter().flat_map(MetaCopy::entries)
-    }
-
-    /// A standalone file continues with the `old` log if a shortage prevents writing a new one.
-    fn rewrite(&mut self, table: &Table, pages: u64, old: Option<Log>) -> Result<Log> {
-        if self.is_obsolete {
+    /// Writes a new log with one commit. With `space`, that has a checkpoint, and the `old` log continues if a shortage
+    /// prevents writing the new one.
+    fn rewrite(
+        &mut self,
+        (table, pages): (&Table, u64),
+        space: Option<Previous<'_>>,
+        old: Option<Log>,
+    ) -> Result<Log> {
+        if self.status != Status::Current {
             // The newest meta page does not refer to it, and the new log may need its space.
             drop(self.fs.remove_file(&self.path));
         }
+        let chunks = 0..position(pages.next_multiple_of(CHUNK_PAGES)).0;
         let stamp = self.stamp;
-        let entries = || table.entries(pages).chain(stamp::entries(stamp.as_ref()));
         if self.token == 0 {
-            self.token = next_token(0, entries());
+            let add = |token, index| {
+                table
+                    .entries(index, pages)
+                    .map(|all| next_token(token, all))
+            };
+            let token = chunks.clone().try_fold(0, add)?;
+            self.token = next_token(token, stamp::entries(stamp.as_ref()));
         }
         let temporary = temporary(&self.path);
-        let failed = |error| Error::io("rewrite", &self.path, error);
-        let opened = self.fs.open(&temporary, OpenOptions::create_truncate());
-        let written = opened.and_then(|file| {
-            let end = append(&*file, 0, self.token, entries().chain(self.meta_entries()))?;
-            Ok((file, end))
+        let opened = self.open(&temporary, OpenOptions::create_truncate());
+        let written = opened.and_then(|log| {
+            let (mut writer, mut checkpoint) = (Writer::at(&log, 0), None);
+            if let Some(previous) = space {
+                checkpoint = Some(Checkpoint::write(&mut writer, None, previous.parts())?);
+            } else {
+                for index in chunks {
+                    writer.record(table.entries(index, pages)?)?;
+                }
+            }
+            let summary = space.into_iter().flat_map(|of| of.summary.entries());
+            let copy = self.meta_copy.into_iter().flat_map(MetaCopy::entries);
+            let entries = stamp::entries(stamp.as_ref()).chain(summary).chain(copy);
+            let end = writer.commit(self.token, entries)?;
+            Ok(((log, end), checkpoint))
         });
-        let new = match written.map_err(failed) {
-            Err(error) if error.is_shortage() && self.copies_meta => {
+        let (new, checkpoint) = match written {
+            Err(error) if error.is_shortage() && space.is_some() => {
                 drop(self.fs.remove_file(&temporary));
                 return old.ok_or(error);
             }
             written => written?,
         };
+        // Windows cannot replace an open file.
+        drop(old);
+        let failed = |error| Error::io("rewrite", &self.path, error);
         self.fs.rename(&temporary, &self.path).map_err(failed)?;
         self.fs.sync_dir(&parent_dir(&self.path)).map_err(failed)?;
+        self.checkpoint = checkpoint;
         Ok(new)
     }
-}
-
-fn read_all(file: &dyn File) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; usize::try_from(file.len()?).map_err(io::Error::other)?];
-    file.read_exact_at(&mut bytes, 0)?;
-    Ok(bytes)
 }
 
 fn temporary(path: &Path) -> PathBuf {
@@ -281,61 +427,4 @@ fn next_token(previous: u64, entries: impl Iterator<Item = RunChecksum>) -> u64 
             .rotate_left(29)
     };
     words.fold(mix(previous, 1), mix).max(1)
-}
-
-/// Writes and syncs `entries` at `offset`, and returns the new end. Only the last record has the `token`.
-fn append(
-    file: &dyn File,
-    mut offset: u64,
-    token: u64,
-    entries: impl Iterator<Item = RunChecksum>,
-) -> io::Result<u64> {
-    let mut entries = entries.peekable();
-    let mut record = Vec::new();
-    loop {
-        record.clear();
-        record.resize(HEADER_LEN + size_of_val(&token), 0);
-        for (run, checksum) in entries.by_ref().take(RECORD_ENTRIES) {
-            record.extend_from_slice(&run.start.to_le_bytes());
-            record.extend_from_slice(&u32::try_from(run.len).unwrap_or(u32::MAX).to_le_bytes());
-            record.extend_from_slice(&checksum.to_le_bytes());
-        }
-        let is_last = entries.peek().is_none();
-        let (header, body) = record.split_at_mut(HEADER_LEN);
-        if is_last {
-            body[..8].copy_from_slice(&token.to_le_bytes());
-        }
-        header[..4].copy_from_slice(&u32::try_from(body.len()).unwrap_or(u32::MAX).to_le_bytes());
-        header[4..].copy_from_slice(&crc32fast::hash(body).to_le_bytes());
-        file.write_all_at(&record, offset)?;
-        offset += record.len() as u64;
-        if is_last {
-            return file.sync_data().map(|()| offset);
-        }
-    }
-}
-
-/// Passes the entries of the first record to `each`. Returns its token and the remaining bytes, or what was found instead
-/// of a record.
-fn read_record(
-    bytes: &[u8],
-    mut each: impl FnMut(RunChecksum),
-) -> std::result::Result<(u64, &[u8]), &'static str> {
-    const TRUNCATED: &str = "a truncated record";
-    let (len, rest) = bytes.split_first_chunk().ok_or("the end of the file")?;
-    let (crc, rest) = rest.split_first_chunk().ok_or(TRUNCATED)?;
-    let len = usize::try_from(u32::from_le_bytes(*len)).unwrap_or(usize::MAX);
-    let (body, rest) = rest.split_at_checked(len).ok_or(TRUNCATED)?;
-    if crc32fast::hash(body) != u32::from_le_bytes(*crc) {
-        return Err("a record with a wrong CRC");
-    }
-    let (token, entries) = body.split_first_chunk().ok_or(TRUNCATED)?;
-    for &[start @ .., l0, l1, l2, l3, c0, c1, c2, c3] in entries.as_chunks::<ENTRY_LEN>().0 {
-        let run = Run {
-            start: u64::from_le_bytes(start),
-            len: u32::from_le_bytes([l0, l1, l2, l3]).into(),
-        };
-        each((run, u32::from_le_bytes([c0, c1, c2, c3])));
-    }
-    Ok((u64::from_le_bytes(*token), rest))
 }

@@ -12,7 +12,8 @@ pub(crate) const GROUPS: usize = 16;
 const CHUNK_LINES: usize = 1024;
 /// Limits the cache to 48 MiB.
 const CHUNKS: usize = 768;
-const LINES: usize = CHUNKS * CHUNK_LINES;
+/// A standalone file reads most rows through locators, and its process may have little memory. This is 16 MiB.
+const STANDALONE_CHUNKS: usize = 256;
 
 #[derive(Default)]
 #[repr(align(64))]
@@ -20,28 +21,40 @@ struct Line([AtomicU32; GROUPS]);
 
 pub(super) struct GroupCache(Box<[OnceLock<Box<[Line]>>]>);
 
-/// The chunk, line and slot of a group.
-fn position(page: u64, group: usize) -> (usize, usize, usize) {
-    let page = usize::try_from(page).unwrap_or(0);
-    let (lap, line) = (page / LINES, page % LINES);
-    // Two pages that share a line do not evict each other if they have at most eight groups each.
-    let slot = (group + lap * (GROUPS / 2)) % GROUPS;
-    (line / CHUNK_LINES, line % CHUNK_LINES, slot)
-}
-
 impl GroupCache {
-    pub(super) fn new() -> Self {
-        Self((0..CHUNKS).map(|_| OnceLock::new()).collect())
+    pub(super) fn new(is_standalone: bool) -> Self {
+        let chunks = if is_standalone {
+            STANDALONE_CHUNKS
+        } else {
+            CHUNKS
+        };
+        Self((0..chunks).map(|_| OnceLock::new()).collect())
+    }
+
+    /// The chunk, line and slot of a group.
+    #[inline]
+    fn position(&self, page: u64, group: usize) -> (usize, usize, usize) {
+        let page = usize::try_from(page).unwrap_or(0);
+        // Constant divisors compile to multiplications.
+        let split = |chunks: usize| (page / CHUNK_LINES / chunks, page / CHUNK_LINES % chunks);
+        let (lap, chunk) = if self.0.len() == CHUNKS {
+            split(CHUNKS)
+        } else {
+            split(STANDALONE_CHUNKS)
+        };
+        // Two pages that share a line do not evict each other if they have at most eight groups each.
+        let slot = (group + lap * (GROUPS / 2)) % GROUPS;
+        (chunk, page % CHUNK_LINES, slot)
     }
 
     #[inline]
     pub(super) fn get(&self, page: u64, group: usize) -> Option<u32> {
-        let (chunk, line, slot) = position(page, group);
+        let (chunk, line, slot) = self.position(page, group);
         Some(self.0[chunk].get()?[line].0[slot].load(Relaxed))
     }
 
     pub(super) fn set(&self, page: u64, group: usize, entry: u32) {
-        let (chunk, line, slot) = position(page, group);
+        let (chunk, line, slot) = self.position(page, group);
         let lines =
             self.0[chunk].get_or_init(|| (0..CHUNK_LINES).map(|_| Line::default()).collect());
         lines[line].0[slot].store(entry, Relaxed);

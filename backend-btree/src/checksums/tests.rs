@@ -4,16 +4,16 @@ use super::groups::GROUPS;
 use crate::freelist::Run;
 
 fn write_page(table: &Table, start: u64, checksum: u32) {
-    table.set((Run { start, len: 1 }, checksum));
+    table.set((Run { start, len: 1 }, checksum), start + 1);
 }
 
 #[test]
 fn group_checksums_survive_growth_but_not_page_reuse() {
-    let table = Table::new(4);
+    let table = Table::new(false);
     write_page(&table, 2, 111);
     assert!(!table.group_matches(2, 3, 77));
     table.cache_group(2, 3, 77);
-    let table = table.with_room_for(100);
+    write_page(&table, 100_000, 111);
     assert!(table.group_matches(2, 3, 77));
     assert!(!table.group_matches(2, 3, 78));
     assert!(!table.group_matches(2, 4, 77));
@@ -24,7 +24,7 @@ fn group_checksums_survive_growth_but_not_page_reuse() {
 #[test]
 fn pages_that_share_a_line_never_match_each_other() {
     let (near, far) = (2, 2 + 768 * 1024);
-    let table = Table::new(far + 1);
+    let table = Table::new(false);
     write_page(&table, near, 111);
     write_page(&table, far, 222);
     (0..GROUPS).for_each(|group| table.cache_group(near, group, 77));

@@ -43,7 +43,7 @@ impl BtreeEngine {
         let Some((table, stamp)) = state.pages.checksums.as_ref().zip(state.stamp) else {
             return Ok(0);
         };
-        let file = ChecksumFile::new(self.fs.clone(), sidecar::beside(path, ".sums"));
+        let file = ChecksumFile::new(self.fs.clone(), sidecar::beside(path, ".sums"), false);
         file.create(table, state.meta.high_water, stamp)
     }
 

@@ -58,8 +58,8 @@ fn has_hard_links(engine: &BtreeEngine) -> Result<bool> {
 fn may_be_written_by_db(engine: &BtreeEngine) -> Result<bool> {
     let tree = engine.btree_snapshot();
     let has = |key: &str| tree.get(META, key.as_bytes()).map(|value| value.is_some());
-    let token = recovery::token_of(&*engine.file, &engine.registry.newest().meta, &engine.path)?;
-    Ok(token != 0
+    let log = recovery::log_ref(&*engine.file, &engine.registry.newest().meta, &engine.path)?;
+    Ok(log.token != 0
         && !parent_dir(&engine.path).ends_with("member/snap")
         && (has("varveSession")? || !has("consistent_index")?))
 }

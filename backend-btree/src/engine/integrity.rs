@@ -6,7 +6,7 @@ use varve_backend::{Error, Result, ScrubPosition};
 use varve_vfs::{DynFs, read_uncached};
 
 use super::{BtreeEngine, Mode};
-use crate::checksums::file::ChecksumFile;
+use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::checksums::{Table, prefix};
 use crate::options::BtreeOptions;
 use crate::page::{Pages, corrupt};
@@ -30,7 +30,10 @@ impl BtreeEngine {
     /// Each commit also stores a copy of its meta page in `<path>.sums`, without an extra sync. If the newest meta page is
     /// corrupt, opening uses that copy instead of falling back to the previous commit.
     ///
-    /// Its snapshots also use [row locators](varve_backend::Locator), for 8 bytes of memory per page.
+    /// That file also gets the free pages and an index, so opening reads little at any size, even after a crash. Checksums are
+    /// read on first use, and a corrupt one then fails that read.
+    ///
+    /// Its snapshots also use [row locators](varve_backend::Locator), for 8 bytes of memory per page that is used.
     pub fn open_standalone(
         fs: DynFs,
         path: impl AsRef<Path>,
@@ -52,7 +55,7 @@ impl BtreeEngine {
     ) -> Result<Option<ScrubPosition>> {
         let first = (from.offset / self.page_size).max(2);
         // The lock makes the freelist match the snapshot, which then keeps its pages from being reused.
-        let writer = self.writer.lock();
+        let mut writer = self.writer.lock();
         let snapshot = self.btree_snapshot();
         let pages = &snapshot.state.pages;
         let limit = from
@@ -76,6 +79,8 @@ impl BtreeEngine {
         let end = first
             .saturating_add((max_bytes / self.page_size).max(1))
             .min(limit);
+        self.read_space(&mut writer)?;
+        table.read(first..end)?;
         let pending: Vec<_> = writer
             .free
             .pending_runs()
@@ -130,34 +135,35 @@ impl BtreeEngine {
 /// Gives `pages` their stored checksums, or computes new ones. Returns why stored checksums were unusable.
 pub(super) fn attach_checksums(
     checksums: &mut ChecksumFile,
-    token: u64,
+    commit: LogRef,
     meta: &Meta,
     pages: &mut Pages,
     read_only: bool,
 ) -> Result<Option<Error>> {
-    let (table, error) = match token {
+    let (table, error) = match commit.token {
         0 => (None, None),
-        token => match checksums.load(token, meta.high_water, read_only) {
+        _ => match checksums.load(commit, meta.high_water, read_only) {
             Ok(table) => (Some(table), None),
             Err(error) => (None, Some(error)),
         },
     };
     pages.checksums = match table {
-        None if !read_only => Some(compute_checksums(pages, meta.root)?),
+        None if !read_only => Some(compute_checksums(checksums.new_table(), pages, meta.root)?),
         loaded => loaded,
     };
     Ok(error)
 }
 
 /// Computes the checksums of a tree that has none.
-fn compute_checksums(pages: &Pages, root: u64) -> Result<Table> {
-    let table = Table::new(pages.high_water);
+fn compute_checksums(table: Table, pages: &Pages, root: u64) -> Result<Table> {
     let mut seen = PageSet::new(pages.high_water);
     let mut entries = Vec::new();
     each_run(pages, root, &mut |run, node| {
         claim(pages, &mut seen, run)?;
         prefix::push_run(run.start, node.page(), pages.page_size, &mut entries);
-        entries.drain(..).for_each(|entry| table.set(entry));
+        entries
+            .drain(..)
+            .for_each(|entry| table.set(entry, pages.high_water));
         Ok(())
     })?;
     Ok(table)

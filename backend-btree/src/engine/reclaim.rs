@@ -96,6 +96,7 @@ impl<'a> Reclaim<'a> {
     fn lock(&self) -> Result<MutexGuard<'a, Writer>> {
         let mut writer = self.engine.writer.lock();
         self.engine.refuse_if_unusable(&writer)?;
+        self.engine.read_space(&mut writer)?;
         writer.free.release(&self.engine.registry.open());
         Ok(writer)
     }

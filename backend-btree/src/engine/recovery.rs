@@ -8,48 +8,43 @@ use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Error, Result};
 use varve_vfs::File;
 
-use crate::checksums::file::ChecksumFile;
+use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::open::{Opened, check_meta};
 
-/// The checksum token in the meta page that was opened.
-pub(super) fn read_token(opened: &Opened, path: &Path) -> Result<u64> {
-    token_of(&*opened.file, &opened.meta, path)
-}
-
-/// The checksum token that follows `meta` in its page, or 0.
-pub(super) fn token_of(file: &dyn File, meta: &Meta, path: &Path) -> Result<u64> {
-    let (mut token, page) = ([0; 8], meta.slot() * u64::from(meta.page_size));
-    let read = file.read_exact_at(&mut token, page + META_LEN as u64);
+/// The reference to the checksum log that follows `meta` in its page.
+pub(super) fn log_ref(file: &dyn File, meta: &Meta, path: &Path) -> Result<LogRef> {
+    let (mut bytes, page) = ([0; LogRef::LEN], meta.slot() * u64::from(meta.page_size));
+    let read = file.read_exact_at(&mut bytes, page + META_LEN as u64);
     read.map_err(|error| Error::io("read", path, error))?;
-    Ok(u64::from_le_bytes(token))
+    Ok(LogRef::decode(&bytes))
 }
 
-/// Advances `opened` by one commit if the other meta page is invalid and has a copy. Returns the resulting commit's token.
+/// Advances `opened` by one commit if the other meta page is invalid and has a copy. Returns the resulting commit's reference.
 /// Writes nothing, because the copy may be from a newer version of the file.
 pub(super) fn recover_meta(
     opened: &mut Opened,
     path: &Path,
     checksums: &ChecksumFile,
-) -> Result<u64> {
-    let token = read_token(opened, path)?;
+) -> Result<LogRef> {
+    let stored = log_ref(&*opened.file, &opened.meta, path)?;
     let slot = 1 - opened.meta.slot();
     let (mut page, offset) = ([0; META_LEN], slot * u64::from(opened.meta.page_size));
     let read = opened.file.read_exact_at(&mut page, offset);
     read.map_err(|error| Error::io("read", path, error))?;
-    if token == 0 || Meta::decode(&page).is_ok() {
-        return Ok(token);
+    if stored.token == 0 || Meta::decode(&page).is_ok() {
+        return Ok(stored);
     }
-    let Some((meta, token)) = checksums.commit_after(&opened.meta, token)? else {
-        return Ok(token);
+    let Some((meta, token)) = checksums.commit_after(&opened.meta, stored.token)? else {
+        return Ok(stored);
     };
     check_meta(&meta, path, opened.file_len)?;
     opened.meta = meta;
-    Ok(token)
+    Ok(LogRef { token, ..stored })
 }
 
 /// Writes a recovered meta page, because the next commit overwrites the only valid one.
-pub(super) fn write_meta(file: &dyn File, path: &Path, meta: &Meta, token: u64) -> Result<()> {
-    let page = [&meta.encode(meta.slot())[..], &token.to_le_bytes()].concat();
+pub(super) fn write_meta(file: &dyn File, path: &Path, meta: &Meta, log: LogRef) -> Result<()> {
+    let page = [&meta.encode(meta.slot())[..], &log.encode()].concat();
     let written = file.write_all_at(&page, meta.slot() * u64::from(meta.page_size));
     let synced = written.and_then(|()| file.sync_data());
     synced.map_err(|error| Error::io("repair the meta page of", path, error))

@@ -4,9 +4,11 @@ use varve_backend::{Batch, Error, ErrorKind, Result, Stamp};
 
 use super::{BtreeEngine, Writer};
 use crate::checksums::RunChecksum;
-use crate::checksums::file::{ChecksumFile, Commit};
+use crate::checksums::file::{ChecksumFile, Commit, LogRef, Previous};
+use crate::checksums::space::Summary;
 use crate::commit::Tx;
 use crate::freelist::Run;
+use crate::live::LivePages;
 use crate::out::{Out, Target, is_storage_full};
 use crate::page::Pages;
 use crate::readers::State;
@@ -39,6 +41,7 @@ impl BtreeEngine {
     /// Commits a batch, together with a bounded number of moved and repacked nodes. Also merges the branches with a single
     /// child that opening has found.
     pub(super) fn commit_batch(&self, writer: &mut Writer, batch: &Batch) -> Result<()> {
+        self.read_space(writer)?;
         let state = self.registry.newest();
         let mut rewrites = self.pick_moves(&state, writer);
         writer.free.release(&self.registry.open());
@@ -76,6 +79,7 @@ impl BtreeEngine {
 
     /// Writes a meta page for the current tree.
     pub(super) fn commit_meta(&self, writer: &mut Writer) -> Result<()> {
+        self.read_space(writer)?;
         writer.free.release(&self.registry.open());
         let request = Request {
             batch: &Batch::new(),
@@ -97,6 +101,7 @@ impl BtreeEngine {
             std::mem::take(&mut writer.buffer),
             writer.checksums.is_some(),
         );
+        let summary = writer.summary(&state.meta);
         let space = (&mut writer.free, &writer.live);
         let mut tx = Tx::new(&state.pages, space, &self.options, request.rewrites, out);
         tx.page_limit = request.page_limit.unwrap_or(u64::MAX);
@@ -139,15 +144,13 @@ impl BtreeEngine {
                 txid: state.meta.txid + 1,
                 ..state.meta
             };
-            let written = tx.out.checksums.as_deref().unwrap_or_default();
             let (checksums, is_reclaim) = (writer.checksums.as_mut(), request.page_limit.is_some());
-            let commit = Commit {
-                written,
-                meta: &meta,
-                stamp,
-            };
-            let token = store_checksums(&state, checksums, commit, is_reclaim)?;
-            Ok((meta, token))
+            let commit = describe(&tx, &meta, stamp, summary);
+            let previous = (&*state, &writer.live, summary);
+            Ok((
+                meta,
+                store_checksums(checksums, previous, commit, is_reclaim)?,
+            ))
         });
         let on_disk = match prepared {
             Err(error) if is_retryable(&error) => {
@@ -155,9 +158,9 @@ impl BtreeEngine {
                 self.discard_uncommitted(writer, &state)?;
                 return Err(error);
             }
-            prepared => prepared.and_then(|(meta, token)| {
+            prepared => prepared.and_then(|(meta, log)| {
                 let written = tx.out.checksums.as_deref().unwrap_or_default();
-                Ok((meta, self.finish(&state, &meta, token, written)?))
+                Ok((meta, self.finish(&state, &meta, log, written)?))
             }),
         };
         let (written, freed, slack) = (tx.written, tx.freed, tx.slack);
@@ -184,12 +187,12 @@ impl BtreeEngine {
         writer: &mut Writer,
         meta: Meta,
         stamp: Option<Stamp>,
-        mut pages: Pages,
+        pages: Pages,
         written: &[Run],
         freed: &[Run],
     ) {
-        if let Some(generations) = &mut pages.generations {
-            generations.commit(meta.txid, meta.high_water, written, freed);
+        if let Some(generations) = &pages.generations {
+            generations.commit(meta.txid, written, freed);
         }
         writer.free.commit(meta.txid, written, freed);
         writer.live.commit(written, freed);
@@ -225,7 +228,7 @@ impl BtreeEngine {
         &self,
         state: &State,
         meta: &Meta,
-        token: u64,
+        log: LogRef,
         written: &[RunChecksum],
     ) -> Result<Pages> {
         let target = self.target();
@@ -233,31 +236,58 @@ impl BtreeEngine {
         let mut page = vec![0; state.pages.page_size];
         let image = meta.encode(slot);
         page[..image.len()].copy_from_slice(&image);
-        page[META_LEN..META_LEN + 8].copy_from_slice(&token.to_le_bytes());
+        page[META_LEN..META_LEN + LogRef::LEN].copy_from_slice(&log.encode());
         target.write("write the meta page of", &page, slot * self.page_size)?;
         target.sync("sync the meta page of")?;
-        let mut pages = self.pages_for(&state.pages, meta.high_water)?;
-        if let Some(table) = &mut pages.checksums {
-            *table = table.with_room_for(meta.high_water);
+        let pages = self.pages_for(&state.pages, meta.high_water)?;
+        if let Some(table) = &pages.checksums {
             for entry in written {
-                table.set(*entry);
+                table.set(*entry, meta.high_water);
             }
         }
         Ok(pages)
     }
 }
 
-/// Makes a commit's checksums durable, unless `reclaim` finds no space for them. Returns their token, or 0.
+/// What the checksum log stores of a finished transaction.
+fn describe<'a>(
+    tx: &'a Tx<'_>,
+    meta: &'a Meta,
+    stamp: Option<Stamp>,
+    previous: Summary,
+) -> Commit<'a> {
+    let pages = |runs: &[Run]| runs.iter().map(|run| run.len).sum::<u64>();
+    let mut summary = Summary {
+        root: meta.root,
+        high_water: meta.high_water,
+        live_pages: previous.live_pages + pages(&tx.written) - pages(&tx.freed),
+        ..previous
+    };
+    summary.slack.apply(tx.slack);
+    Commit {
+        written: tx.out.checksums.as_deref().unwrap_or_default(),
+        freed: &tx.freed,
+        meta,
+        stamp,
+        summary,
+    }
+}
+
+/// Makes a commit's checksums durable, unless `reclaim` finds no space for them.
 fn store_checksums(
-    state: &State,
     checksums: Option<&mut ChecksumFile>,
+    (state, live, summary): (&State, &LivePages, Summary),
     commit: Commit<'_>,
     is_reclaim: bool,
-) -> Result<u64> {
-    let pages = state.meta.high_water;
-    match checksums.zip(state.pages.checksums.as_ref()) {
-        Some((file, table)) if is_reclaim => file.commit_if_space(table, pages, commit),
-        Some((file, table)) => file.commit(table, pages, commit),
-        None => Ok(0),
+) -> Result<LogRef> {
+    let previous = |table| Previous {
+        table,
+        live,
+        summary,
+    };
+    match checksums.zip(state.pages.checksums.as_ref().map(previous)) {
+        Some((file, previous)) if is_reclaim => file.commit_if_space(previous, commit),
+        Some((file, previous)) => file.commit(previous, commit),
+        None => Ok(LogRef::default()),
     }
 }

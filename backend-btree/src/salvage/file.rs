@@ -7,7 +7,7 @@ use varve_backend::{Error, Result, Stamp};
 use varve_vfs::{DynFs, File, OpenOptions};
 
 use crate::checksums::Table;
-use crate::checksums::file::ChecksumFile;
+use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::page::corrupt;
 
 const PAGE_SIZES: [u64; 8] = [512, 1024, 2048, 4096, 8192, 16384, 32768, 65536];
@@ -64,8 +64,12 @@ impl PageFile {
         let meta = self.metas.first()?;
         let token = self.read(self.offset(meta.slot()) + META_LEN as u64, 8);
         let token = u64::from_le_bytes(token.ok()?.try_into().ok()?);
-        let mut log = ChecksumFile::new(fs.clone(), self.path.with_added_extension("sums"));
-        (token != 0).then(|| Ok((log.load(token, self.ids().end, true)?, log.stamp())))
+        let mut log = ChecksumFile::new(fs.clone(), self.path.with_added_extension("sums"), false);
+        let commit = LogRef {
+            token,
+            checkpoint: 0,
+        };
+        (token != 0).then(|| Ok((log.load(commit, self.ids().end, true)?, log.stamp())))
     }
 
     /// Compares the node at `id` with its checksum, if there are checksums.
@@ -79,7 +83,7 @@ impl PageFile {
             hasher.update(&self.read(at, HASHED_BYTES.min(end - at))?);
             at += HASHED_BYTES;
         }
-        let (expected, found) = (table.get(id), hasher.finalize().max(1));
+        let (expected, found) = (table.get(id)?, hasher.finalize().max(1));
         if expected == found {
             return Ok(());
         }

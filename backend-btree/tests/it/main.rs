@@ -6,6 +6,7 @@
 #![expect(clippy::print_stdout, reason = "tests print statistics")]
 mod ahead;
 mod bulk;
+mod checkpoints;
 mod checksums;
 mod cold;
 mod common;

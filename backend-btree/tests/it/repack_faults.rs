@@ -111,7 +111,8 @@ fn reclaim_frees_space_on_a_full_disk() {
         (1024..done.bytes_after)
             .step_by(512)
             .for_each(|page| image.spoil("/db".as_ref(), page + 511).unwrap());
-        assert!(open(&image, small_pages()).unwrap_err().is_corruption());
+        let read = open(&image, small_pages()).and_then(|db| content(&db.btree_snapshot()));
+        assert!(read.unwrap_err().is_corruption());
         let db = open(&fs, small_pages()).unwrap();
         db.commit(&revisions(1 << 21, (1 << 21) + 100, 100))
             .unwrap();

@@ -1,0 +1,35 @@
+//! A file beside an engine's data, in which `varve-mvcc` keeps its key index.
+use std::fmt::Debug;
+use std::io;
+
+/// Which file [`Engine::open_index`](crate::Engine::open_index) opens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum IndexAccess {
+    /// The store's index file, if it exists. It is writable unless the engine is read-only.
+    Existing,
+    /// The store's index file, created or emptied.
+    Empty,
+    /// An empty file that disappears when it is dropped.
+    Temporary,
+}
+
+/// A file with positional I/O. Its user verifies everything that it reads, so the contents may be lost at any time.
+pub trait IndexFile: Send + Sync + Debug {
+    /// Fills `buf` from `offset`, or fails.
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
+
+    /// Writes all of `buf` at `offset`, and extends the file if necessary.
+    fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
+
+    /// Truncates the file.
+    fn set_len(&self, len: u64) -> io::Result<()>;
+
+    /// Makes the contents durable.
+    fn sync_data(&self) -> io::Result<()>;
+
+    /// The free space on its file system, if that is known.
+    fn available_bytes(&self) -> Option<u64> {
+        None
+    }
+}
