@@ -1,6 +1,7 @@
 //! The thread "mvcc-background": paced compaction, and watcher catch-up as fast as consumers drain.
 //!
-//! Runs unless the store is manual, and sleeps when there is nothing to do. `compact::pacer` has the pacing policy.
+//! Runs unless the store is manual, and sleeps when there is nothing to do. In a `Db`, it exits instead, and the
+//! next notification starts it again. `compact::pacer` has the pacing policy.
 
 use std::io;
 use std::sync::Arc;
@@ -16,17 +17,20 @@ use crate::panic::on_panic;
 /// How often a congested backend is checked. Blocking on it would delay watchers.
 const CONGESTION_POLL: Duration = Duration::from_millis(2);
 
-pub(crate) fn spawn(core: Arc<Core>) -> io::Result<JoinHandle<()>> {
-    std::thread::Builder::new()
-        .name("mvcc-background".into())
-        .spawn(move || on_panic(|| run(&core), || core.fail_after_panic()))
+pub(crate) fn spawn(core: &Arc<Core>) -> io::Result<JoinHandle<()>> {
+    let weak = Arc::downgrade(core);
+    core.signal.start("mvcc-background", move |linger| {
+        if let Some(core) = weak.upgrade() {
+            on_panic(|| run(&core, linger), || core.fail_after_panic());
+        }
+    })
 }
 
-fn run(core: &Arc<Core>) {
+fn run(core: &Arc<Core>, linger: Duration) {
     // The compaction in progress, and when its next step is due.
     let mut compacting: Option<(Compacting, Instant)> = None;
     let mut until = Some(Instant::now());
-    while core.signal.wait(until) {
+    while core.signal.wait_or_exit(until, linger) {
         let catching_up = core.step_watchers();
         if compacting
             .as_ref()

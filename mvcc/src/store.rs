@@ -141,7 +141,7 @@ impl Store {
         let thread = if manual {
             None
         } else {
-            Some(background::spawn(Arc::clone(&core)).map_err(Error::Thread)?)
+            Some(background::spawn(&core).map_err(Error::Thread)?)
         };
         Ok(Self {
             handle: Arc::new(Handle {

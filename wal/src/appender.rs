@@ -136,6 +136,26 @@ impl Appender {
         })
     }
 
+    /// Replaces the options, and extends the newest segment to the new size. A WAL can thus start small, without a spare
+    /// segment or a thread, and grow with use.
+    ///
+    /// # Errors
+    /// An I/O error, after which the WAL stays usable.
+    pub fn set_options(&mut self, options: WalOptions) -> Result<()> {
+        self.check_sound()?;
+        let tail = self.tail();
+        let allocated = tail.file.allocate(options.segment_size_bytes);
+        allocated.map_err(Error::io("preallocate", &tail.path))?;
+        // Two threads would use the same temporary names, so the old one stops first.
+        let inline = WalOptions {
+            inline_pipeline: true,
+            ..options
+        };
+        (self.pipeline, self.options) = (Pipeline::start(&self.fs, &self.dir, inline)?, options);
+        self.pipeline = Pipeline::start(&self.fs, &self.dir, options)?;
+        Ok(())
+    }
+
     /// Reports all later syncs to `observer`.
     pub fn observe_syncs(&mut self, observer: Box<dyn SyncObserver>) {
         self.observer = Some(observer);

@@ -25,7 +25,8 @@ fn run<'scope>(shared: &'scope Shared, scope: &'scope Scope<'scope, '_>) -> Resu
     loop {
         let next_expiry = shared.time_to_next_expiry();
         let next_expiry = next_expiry.map(|left| Instant::now() + left.min(TICK));
-        let ticks = compacts || shrinker.is_pending(&*shared.store()?);
+        let ticks =
+            compacts || shared.shortages.needs_ticks() || shrinker.is_pending(&*shared.store()?);
         let until = next_expiry
             .into_iter()
             .chain(ticks.then_some(next_tick))
@@ -33,6 +34,7 @@ fn run<'scope>(shared: &'scope Shared, scope: &'scope Scope<'scope, '_>) -> Resu
         if !shared.maintenance.wait(until) {
             return Ok(());
         }
+        shared.store()?.core().signal.run_if_not_started();
         let resumed = shared.resume_after_stall();
         let is_stalled = resumed.is_err();
         let mut outcome = resumed.and_then(|()| shared.expire());
@@ -40,6 +42,7 @@ fn run<'scope>(shared: &'scope Shared, scope: &'scope Scope<'scope, '_>) -> Resu
         if next_tick <= Instant::now() {
             outcome = outcome.and(shared.apply_retention());
             shrinker.tick(shared, scope, is_stalled)?;
+            shared.shortages.tick(&*shared.store()?.backend().engine());
             next_tick = Instant::now() + TICK;
         }
         match outcome {

@@ -350,7 +350,7 @@ impl Location {
         #[cfg(feature = "btree")]
         {
             use varve_backend_btree::{BtreeEngine, BtreeOptions};
-            BtreeEngine::open_with_checksums(Arc::clone(&self.fs), path, BtreeOptions::default())?
+            BtreeEngine::open_standalone(Arc::clone(&self.fs), path, BtreeOptions::default())?
                 .mirror_meta()?;
         }
         Ok(())

@@ -7,16 +7,17 @@
 use std::collections::VecDeque;
 
 use parking_lot::Mutex;
-use varve_backend::Result;
+use varve_backend::{Engine, Result};
 
 use super::write_set::WriteSet;
 
-/// The margin of an empty database.
-const MIN_MARGIN_BYTES: u64 = 256 << 10;
-/// The part of the margin that deletions leave to the compaction that frees their space.
-const COMPACTION_BYTES: u64 = MIN_MARGIN_BYTES / 2;
+/// The base margin is that of an empty database plus a multiple of the data, up to a limit. A commit rewrites at most all
+/// pages, and a small file grows by doubling.
+const MIN_BASE_BYTES: u64 = 48 << 10;
+const BASE_PER_BYTE: u64 = 3;
+const MAX_BASE_BYTES: u64 = 256 << 10;
 /// The file is at least this much larger than necessary if possible, so that most claims need no system call.
-const MIN_HEADROOM_BYTES: u64 = 64 << 10;
+const MIN_HEADROOM_BYTES: u64 = 16 << 10;
 /// The file shrinks after a commit if it exceeds twice the need by this much.
 const MAX_SURPLUS_BYTES: u64 = 1 << 20;
 
@@ -29,13 +30,18 @@ const PAGE_BYTES: u64 = 4096;
 /// The size of an LSM log, which can hold all of a smaller database.
 const LSM_FILE_BYTES: u64 = 64 << 20;
 
-/// An eighth of a small database, and 4 MiB plus 0.4% of a large one.
+/// Deletions leave half of it to the compaction that frees their space.
+fn base_margin(database_bytes: u64) -> u64 {
+    MAX_BASE_BYTES.min(MIN_BASE_BYTES + BASE_PER_BYTE * database_bytes)
+}
+
+/// The base, plus an eighth of a small database, or 4 MiB and 0.4% of a large one.
 ///
 /// The LSM engine frees a file only after copying its live rows, for which its own reserve provides a tenth of the data.
-fn margin_for(database_bytes: u64, is_lsm: bool) -> u64 {
-    let file = database_bytes.min(if is_lsm { LSM_FILE_BYTES } else { 0 });
+fn margin_for(database_bytes: u64, relocation_bytes: u64) -> u64 {
     let deletions = (database_bytes / 8).min((4 << 20) + database_bytes / 256);
-    MIN_MARGIN_BYTES + deletions + file.saturating_sub(database_bytes / 10)
+    let copies = relocation_bytes.min(LSM_FILE_BYTES);
+    base_margin(database_bytes) + deletions + copies.saturating_sub(database_bytes / 10)
 }
 
 /// An upper estimate of the space that a commit needs in the engine.
@@ -91,6 +97,8 @@ struct State {
     is_lsm: bool,
     /// The live data in the engine.
     database_bytes: u64,
+    /// See [`Engine::relocation_bytes`].
+    relocation_bytes: u64,
     /// False for a database that was opened on a full disk without a margin.
     has_had_margin: bool,
     /// The claim of each revision that the engine lacks, oldest first.
@@ -103,7 +111,8 @@ impl State {
     /// The length that leaves a full margin after the engine has committed `claimed` bytes. The engine may preallocate an
     /// eighth more.
     fn need(&self, claimed: u64) -> u64 {
-        claimed + claimed / 8 + margin_for(self.database_bytes + claimed, self.is_lsm)
+        let relocation = self.relocation_bytes + if self.is_lsm { claimed } else { 0 };
+        claimed + claimed / 8 + margin_for(self.database_bytes + claimed, relocation)
     }
 
     fn grow(&mut self, len: u64) -> Result<()> {
@@ -134,8 +143,12 @@ impl State {
         has_shrunk
     }
 
+    /// Leaves a small surplus, so that a session without writes does not change the file.
     fn trim(&mut self) {
-        self.shrink(self.need(self.claimed) + MIN_HEADROOM_BYTES);
+        let len = self.need(self.claimed) + MIN_HEADROOM_BYTES;
+        if self.len > len + MIN_HEADROOM_BYTES {
+            self.shrink(len);
+        }
     }
 
     fn drop_claims_up_to(&mut self, revision: u64) {
@@ -160,9 +173,9 @@ impl Reserve {
         let claimed = state.claimed + bytes;
         if claim.has_puts {
             state.ensure(state.need(claimed))?;
-        } else if let Err(error) = state.ensure(claimed + COMPACTION_BYTES) {
+        } else if let Err(error) = state.ensure(claimed + base_margin(state.database_bytes) / 2) {
             // Without a margin, the engine's own free space is the only way to delete anything.
-            if state.has_had_margin || claimed > MIN_MARGIN_BYTES {
+            if state.has_had_margin || claimed > MAX_BASE_BYTES {
                 return Err(error);
             }
         }
@@ -173,13 +186,14 @@ impl Reserve {
 
     /// Drops the claims up to `in_engine`, and adjusts the file. On a full disk, it takes as much of the margin as it
     /// can, before another program does.
-    pub(super) fn settle(&self, in_engine: u64, database_bytes: u64) {
+    pub(super) fn settle(&self, in_engine: u64, engine: &dyn Engine) {
+        let sizes = (engine.sizes().in_use_bytes, engine.relocation_bytes());
         let mut state = self.0.lock();
         let Some(state) = state.as_mut() else {
             return;
         };
         state.drop_claims_up_to(in_engine);
-        state.database_bytes = database_bytes;
+        (state.database_bytes, state.relocation_bytes) = sizes;
         let need = state.need(state.claimed);
         if state.len > 2 * need + MAX_SURPLUS_BYTES {
             state.trim();
@@ -248,6 +262,7 @@ mod file {
                 len: 0,
                 is_lsm,
                 database_bytes: 0,
+                relocation_bytes: 0,
                 has_had_margin: false,
                 claims: VecDeque::new(),
                 claimed: 0,

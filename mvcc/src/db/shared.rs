@@ -26,6 +26,9 @@ use crate::read::ReadView;
 use crate::signal::Signal;
 use crate::store::Store;
 
+/// The size of a write-behind batch. The backend holds about five of them.
+const BATCH_BYTES: usize = 8 << 20;
+
 /// Holds the write lock. It is not `Send`, because the lock records its owning thread.
 pub(super) type WriteGuard<'a> = ReentrantMutexGuard<'a, ()>;
 
@@ -97,6 +100,7 @@ impl Shared {
         let maintenance = Arc::default();
         let shortages = Shortages::new(&engine, log.clone(), reserve, Arc::clone(&maintenance));
         let mut backend_options = BackendOptions {
+            batch_bytes: BATCH_BYTES,
             on_commit: Some(shortages.on_commit()),
             on_failure: Some(Arc::new(move |error| {
                 if let Some(subscriptions) = observer.upgrade() {
@@ -124,6 +128,9 @@ impl Shared {
         backend.tolerate_shortages(shortages.on_shortage());
         let store = Store::open_as(backend, store_options, !options.is_read_only)?;
         subscriptions.advance(store.revision());
+        if !options.is_read_only {
+            store.core().signal.allow_exit(Arc::clone(&maintenance));
+        }
         Ok(Self {
             deadlines: Arc::new(Deadlines::new(store.lessor(), options.clock.now_ms())),
             store: RwLock::new(Some(store)),
@@ -276,6 +283,7 @@ impl Shared {
         if let Some(log) = &self.log {
             log.close();
         }
+        self.shortages.settle(0);
         self.shortages.reserve.close();
         self.subscriptions.close();
         closed

@@ -9,7 +9,7 @@
 //! A stalled database keeps its uncommitted writes in memory. Each new write retries them first, and is rejected if that
 //! fails. The maintenance thread retries them too.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
@@ -22,6 +22,9 @@ use crate::signal::Signal;
 
 /// Durable commits between two attempts to replace a closed log.
 const COMMITS_PER_LOG_RETRY: u32 = 64;
+/// Maintenance ticks after the last change of the engine's size during which the reserve follows it. An idle LSM engine
+/// compresses its files meanwhile.
+const TRIM_TICKS: u32 = 5;
 
 /// The state that the backend's callbacks share with the database.
 pub(super) struct Shortages {
@@ -37,6 +40,9 @@ pub(super) struct Shortages {
     /// The previous session's log still exists. It may have unacknowledged records for the next revisions.
     pub has_old_log: AtomicBool,
     commits_without_log: AtomicU32,
+    /// The remaining [`TRIM_TICKS`], and the engine's size at the last tick.
+    trim_ticks: AtomicU32,
+    seen_bytes: AtomicU64,
 }
 
 impl Shortages {
@@ -55,12 +61,39 @@ impl Shortages {
             has_occurred: AtomicBool::new(false),
             has_stalled: AtomicBool::new(false),
             commits_without_log: AtomicU32::new(0),
+            trim_ticks: AtomicU32::new(TRIM_TICKS),
+            seen_bytes: AtomicU64::new(0),
         })
     }
 
     pub(super) fn on_commit(self: &Arc<Self>) -> OnCommit {
         let this = Arc::clone(self);
-        Arc::new(move |stats| this.settle(stats.durable_tag))
+        Arc::new(move |stats| {
+            this.settle(stats.durable_tag);
+            if this.trim_ticks.swap(TRIM_TICKS, Ordering::Relaxed) == 0 {
+                this.maintenance.notify();
+            }
+        })
+    }
+
+    pub(super) fn needs_ticks(&self) -> bool {
+        self.trim_ticks.load(Ordering::Relaxed) > 0
+    }
+
+    /// Shrinks the reserve if nothing was committed since the last tick.
+    pub(super) fn tick(&self, engine: &dyn Engine) {
+        let count_down = |ticks: u32| ticks.checked_sub(1);
+        let ticks = self
+            .trim_ticks
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+        if ticks.is_ok_and(|ticks| ticks < TRIM_TICKS) {
+            self.reserve.settle(0, engine);
+            self.reserve.trim();
+        }
+        let bytes = engine.sizes().total_bytes;
+        if self.seen_bytes.swap(bytes, Ordering::Relaxed) != bytes {
+            self.trim_ticks.fetch_max(TRIM_TICKS - 1, Ordering::Relaxed);
+        }
     }
 
     pub(super) fn on_shortage(self: &Arc<Self>) -> OnShortage {
@@ -71,7 +104,7 @@ impl Shortages {
     /// Adjusts the reserve to an engine that has all revisions up to `in_engine`.
     pub(super) fn settle(&self, in_engine: u64) {
         if let Some(engine) = self.engine.upgrade() {
-            self.reserve.settle(in_engine, engine.sizes().in_use_bytes);
+            self.reserve.settle(in_engine, &*engine);
         }
     }
 

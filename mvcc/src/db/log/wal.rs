@@ -31,12 +31,24 @@ const VERSION_2: &[u8] = b"\x7a\x0evarve-db-log 2\x71";
 const VERSION_3: &[u8] = b"\x7a\x0evarve-db-log 3";
 const VERSION_3_TAGS: [u8; 4] = [0x71, 0x69, 0x61, 0x59];
 
-const OPTIONS: WalOptions = WalOptions {
-    segment_size_bytes: 2 << 20,
-    prefill: true,
-    unsafe_no_fsync: false,
-    inline_pipeline: false,
-};
+/// The first segment starts with the smaller size, and is extended as it fills.
+const MIN_SEGMENT_BYTES: u64 = 32 << 10;
+const SEGMENT_BYTES: u64 = 2 << 20;
+/// An upper bound for an entry's framing and fields.
+const ENTRY_OVERHEAD_BYTES: u64 = 64;
+
+/// The options for a segment that is about to hold `bytes`. Only one of the full size gets a spare, and a thread for it.
+fn options_for(bytes: u64) -> WalOptions {
+    let size = (bytes + 1)
+        .next_power_of_two()
+        .clamp(MIN_SEGMENT_BYTES, SEGMENT_BYTES);
+    WalOptions {
+        segment_size_bytes: size,
+        prefill: size == SEGMENT_BYTES,
+        unsafe_no_fsync: false,
+        inline_pipeline: size < SEGMENT_BYTES,
+    }
+}
 
 pub(in crate::db) struct WalLog {
     fs: DynFs,
@@ -76,6 +88,7 @@ impl Drop for SyncGuard<'_> {
 struct Writer {
     /// Created by the first sync.
     appender: Option<Appender>,
+    segment_bytes: u64,
     /// Random, and repeated in each new entry. It distinguishes them from another log's entries inside a value.
     id: u64,
     synced: i64,
@@ -128,12 +141,25 @@ impl WalLog {
                 writer.id = random_id();
                 let lineage = self.lineage.get().expect("opening binds the log");
                 let metadata = encode_metadata(writer.id, lineage);
-                none.insert(Wal::create(&self.fs, &self.dir, &metadata, OPTIONS)?)
+                writer.segment_bytes = MIN_SEGMENT_BYTES;
+                none.insert(Wal::create(&self.fs, &self.dir, &metadata, options_for(0))?)
             }
         };
         let synced = appender.last_index();
         let entry = |(index, record)| encode(writer.id, index, synced, in_engine, record);
         let entries: Vec<_> = (synced + 1..).zip(records).map(entry).collect();
+        if writer.segment_bytes < SEGMENT_BYTES {
+            let len = |entry: &Entry| entry.data.as_ref().map_or(0, |data| data.len() as u64);
+            let added: u64 = entries
+                .iter()
+                .map(|entry| len(entry) + ENTRY_OVERHEAD_BYTES)
+                .sum();
+            let options = options_for(appender.segment_bytes() + added);
+            if options.segment_size_bytes > writer.segment_bytes {
+                appender.set_options(options)?;
+                writer.segment_bytes = options.segment_size_bytes;
+            }
+        }
         let saved = appender.save(None, &entries, true)?;
         debug_assert!(saved.synced && revision > writer.synced);
         writer.synced = revision;
