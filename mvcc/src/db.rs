@@ -47,6 +47,7 @@ mod snapshot;
 mod subscriptions;
 mod transaction;
 mod ttl;
+mod typed;
 mod watcher;
 mod write_set;
 mod writes;
@@ -56,9 +57,15 @@ pub use bounds::KeyBounds;
 pub use handle::Db;
 pub use history::History;
 pub use iter::{Iter, Keys};
-pub use keyspace::Keyspace;
+pub use keyspace::{KeySource, Keyspace, KeyspaceView};
 pub use merge::TransactionIter;
 pub use options::DbOptions;
 pub use snapshot::Snapshot;
 pub use transaction::Transaction;
+#[cfg(feature = "serde")]
+pub use typed::Cbor;
+pub use typed::{
+    AsKey, CodecError, KeyPrefix, TypedBounds, TypedIter, TypedKey, TypedKeyspace, TypedView,
+    ValueCodec,
+};
 pub use watcher::{EventStream, Watcher};

@@ -95,7 +95,7 @@ pub enum Error {
     ReadOnly,
     /// A time to live is zero.
     ZeroTtl,
-    /// The database is open in this process or another one.
+    /// The database is open in this process or another one, and one of the two is not read-only.
     #[non_exhaustive]
     Locked {
         /// The path that was opened.
@@ -124,6 +124,34 @@ pub enum Error {
     InvalidWatch {
         /// The cause.
         reason: &'static str,
+    },
+    /// A [typed keyspace](crate::TypedKeyspace) has keys that were written with other types, or without any.
+    #[non_exhaustive]
+    WrongType {
+        /// The keyspace's name.
+        keyspace: String,
+        /// The key type and value codec of such a key.
+        found: String,
+        /// The key type and value codec that the caller used.
+        requested: String,
+    },
+    /// A pair of a [typed keyspace](crate::TypedKeyspace) cannot be decoded.
+    #[non_exhaustive]
+    Decode {
+        /// The keyspace's name.
+        keyspace: String,
+        /// The key in the [untyped](crate::TypedKeyspace::untyped) keyspace.
+        key: Bytes,
+        /// The cause.
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// A [value codec](crate::ValueCodec) rejected a value.
+    #[non_exhaustive]
+    Encode {
+        /// The keyspace's name.
+        keyspace: String,
+        /// The cause.
+        source: Box<dyn std::error::Error + Send + Sync>,
     },
 }
 
@@ -197,6 +225,26 @@ impl fmt::Display for Error {
             ),
             Self::Open { path, reason } => write!(f, "failed to open {}: {reason}", path.display()),
             Self::InvalidWatch { reason } => write!(f, "failed to create the watcher: {reason}"),
+            Self::WrongType {
+                keyspace,
+                found,
+                requested,
+            } => write!(
+                f,
+                "failed to use keyspace {keyspace:?} as {requested}: it contains {found}; use that type, or clear the keyspace"
+            ),
+            Self::Decode {
+                keyspace,
+                key,
+                source,
+            } => write!(
+                f,
+                "failed to decode the pair {key:?} in keyspace {keyspace:?}: {source}"
+            ),
+            Self::Encode { keyspace, source } => write!(
+                f,
+                "failed to encode a value for keyspace {keyspace:?}: {source}"
+            ),
         }
     }
 }
@@ -206,6 +254,7 @@ impl std::error::Error for Error {
         match self {
             Self::Thread(error) => Some(error),
             Self::Backend(error) => error.source(),
+            Self::Decode { source, .. } | Self::Encode { source, .. } => Some(&**source),
             _ => None,
         }
     }

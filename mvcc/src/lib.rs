@@ -49,9 +49,12 @@ mod write;
 pub use bytes::Bytes;
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use compare::{Comparison, KeyField};
+#[cfg(feature = "serde")]
+pub use db::Cbor;
 pub use db::{
-    Commit, Db, DbOptions, EventStream, History, Iter, KeyBounds, Keys, Keyspace, Snapshot,
-    Transaction, TransactionIter, Watcher, WriteBatch,
+    AsKey, CodecError, Commit, Db, DbOptions, EventStream, History, Iter, KeyBounds, KeyPrefix,
+    KeySource, Keys, Keyspace, KeyspaceView, Snapshot, Transaction, TransactionIter, TypedBounds,
+    TypedIter, TypedKey, TypedKeyspace, TypedView, ValueCodec, Watcher, WriteBatch,
 };
 pub use engine_kind::EngineKind;
 pub use error::{Error, Result};
@@ -88,3 +91,7 @@ pub use varve_vfs as vfs;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/src/embedding.md")]
 struct Guide;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/src/keyspaces.md")]
+struct KeyspacesGuide;

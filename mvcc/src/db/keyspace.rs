@@ -1,64 +1,141 @@
 //! Named keyspaces, which are key prefixes.
 
+mod catalog;
+mod prefix;
+mod source;
+mod view;
+
 use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
 
+use self::prefix::Prefix;
+pub use self::source::KeySource;
+pub use self::view::KeyspaceView;
+use super::batch::WriteBatch;
 use super::bounds::{Interval, KeyBounds};
 use super::handle::Db;
 use super::iter::Iter;
-use crate::error::{Error, Result};
-
-/// No UTF-8 text begins with this.
-const MARK: &[u8] = b"\xffks";
+use super::snapshot::Snapshot;
+use super::transaction::Transaction;
+use super::watcher::Watcher;
+use crate::error::Result;
+use crate::pair::{Event, Pair};
+use crate::watch::WatchOptions;
 
 /// A named set of keys inside a [`Db`]. Create one with [`Db::keyspace`]; it is cheap to clone.
 ///
 /// Its keys are ordinary keys with a [prefix](Self::key) that its methods add and remove. All keyspaces therefore share
 /// the database's revisions and transactions, and the database's own ranges include them.
 ///
+/// Each method is one operation on the database. To combine several, use a [view](KeyspaceView). For keys and values other
+/// than bytes, see [`typed`](Self::typed).
+///
 /// ```
 /// # let db = varve_mvcc::Db::in_memory()?;
 /// let (users, emails) = (db.keyspace("users"), db.keyspace("emails"));
 /// db.transaction(|tx| {
-///     tx.put(users.key("ada"), "admin")?;
-///     tx.put(emails.key("ada@example.com"), "ada")
+///     users.in_transaction(tx).put("ada", "admin")?;
+///     emails.in_transaction(tx).put("ada@example.com", "ada")
 /// })?;
-/// assert_eq!(users.range(..)?.keys().collect::<Vec<_>>(), ["ada"]);
+/// assert_eq!(users.first()?, Some(("ada".into(), "admin".into())));
+/// assert_eq!(users.len()?, 1);
 /// # Ok::<(), varve_mvcc::Error>(())
 /// ```
 #[derive(Clone)]
 pub struct Keyspace {
-    db: Db,
-    prefix: Bytes,
+    pub(super) db: Db,
+    prefix: Prefix,
 }
 
 impl Db {
     /// Returns the keyspace with this name. It exists while it has keys, so nothing is written.
     pub fn keyspace(&self, name: &str) -> Keyspace {
-        // A name cannot contain 0xff, so no keyspace's prefix begins with another's.
-        let prefix = [MARK, name.as_bytes(), b"\xff"].concat().into();
         Keyspace {
             db: self.clone(),
-            prefix,
+            prefix: Prefix::of_name(name),
         }
     }
 }
 
+/// # Views
+///
+/// A view selects the keyspace by its name, so the snapshot or transaction can also belong to another database.
 impl Keyspace {
-    /// The database's key for `key`, for use in transactions, batches, snapshots and watches. With an empty `key`, it is
-    /// the prefix of the whole keyspace.
-    pub fn key(&self, key: impl AsRef<[u8]>) -> Vec<u8> {
-        [&self.prefix, key.as_ref()].concat()
+    /// This keyspace in a snapshot.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let users = db.keyspace("users");
+    /// let before = users.put("ada", "guest")?;
+    /// users.put("ada", "admin")?;
+    /// let snapshot = db.snapshot_at(before)?;
+    /// assert_eq!(users.in_snapshot(&snapshot).get("ada")?, Some("guest".into()));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn in_snapshot<'a>(&self, snapshot: &'a Snapshot) -> KeyspaceView<&'a Snapshot> {
+        KeyspaceView::new(&self.prefix, snapshot)
     }
 
-    fn nonempty_key(&self, key: &[u8]) -> Result<Vec<u8>> {
-        if key.is_empty() {
-            Err(Error::EmptyKey)
-        } else {
-            Ok(self.key(key))
-        }
+    /// This keyspace in a transaction, including the transaction's writes.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let (queued, running) = (db.keyspace("queued"), db.keyspace("running"));
+    /// queued.put("1", "build")?;
+    /// db.transaction(|tx| match queued.in_transaction(tx).pop_first()? {
+    ///     Some((id, job)) => running.in_transaction(tx).put(id, job),
+    ///     None => Ok(()),
+    /// })?;
+    /// assert_eq!(db.keyspaces()?, ["running"]);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn in_transaction<'a, 'db>(
+        &self,
+        tx: &'a mut Transaction<'db>,
+    ) -> KeyspaceView<&'a mut Transaction<'db>> {
+        KeyspaceView::new(&self.prefix, tx)
+    }
+
+    /// Like [`in_transaction`](Self::in_transaction), but only for reading, so several such views can exist at once.
+    pub fn in_transaction_ref<'a, 'db>(
+        &self,
+        tx: &'a Transaction<'db>,
+    ) -> KeyspaceView<&'a Transaction<'db>> {
+        KeyspaceView::new(&self.prefix, tx)
+    }
+
+    /// This keyspace in a batch.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let (users, mut batch) = (db.keyspace("users"), varve_mvcc::WriteBatch::new());
+    /// users.in_batch(&mut batch).put("ada", "admin")?;
+    /// db.write(batch)?;
+    /// assert!(users.contains_key("ada")?);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn in_batch<'a>(&self, batch: &'a mut WriteBatch) -> KeyspaceView<&'a mut WriteBatch> {
+        KeyspaceView::new(&self.prefix, batch)
+    }
+
+    /// The database's current revision. Like other plain reads, this does not wait for submitted batches.
+    pub(super) fn current(&self) -> Result<Snapshot> {
+        self.db.shared().pin().map(Snapshot)
+    }
+}
+
+/// # Reading and watching
+impl Keyspace {
+    /// The keyspace's name.
+    pub fn name(&self) -> &str {
+        self.prefix.name()
+    }
+
+    /// The database's key for `key`. With an empty `key`, it is the prefix of the whole keyspace.
+    pub fn key(&self, key: impl AsRef<[u8]>) -> Vec<u8> {
+        self.prefix.key(key.as_ref())
     }
 
     /// See [`Db::get`].
@@ -66,35 +143,36 @@ impl Keyspace {
         self.db.get(self.key(key))
     }
 
+    /// See [`Db::get_with`].
+    pub fn get_with<T>(
+        &self,
+        key: impl AsRef<[u8]>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
+        self.db.get_with(self.key(key), read)
+    }
+
+    /// See [`Db::get_pair`].
+    pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
+        self.in_snapshot(&self.current()?).get_pair(key)
+    }
+
     /// See [`Db::contains_key`].
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
         self.db.contains_key(self.key(key))
     }
 
-    /// See [`Db::put`].
-    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64> {
-        self.db.put(self.nonempty_key(key.as_ref())?, value)
+    /// See [`Db::ttl`].
+    pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
+        self.db.ttl(self.key(key))
     }
 
-    /// See [`Db::put_with_ttl`].
-    pub fn put_with_ttl(
+    /// See [`Db::history`].
+    pub fn history<K: AsRef<[u8]>>(
         &self,
-        key: impl AsRef<[u8]>,
-        value: impl AsRef<[u8]>,
-        ttl: Duration,
-    ) -> Result<i64> {
-        self.db
-            .put_with_ttl(self.nonempty_key(key.as_ref())?, value, ttl)
-    }
-
-    /// See [`Db::delete`].
-    pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.db.delete(self.key(key))
-    }
-
-    /// Deletes all keys. Returns how many existed.
-    pub fn clear(&self) -> Result<usize> {
-        self.db.delete_prefix(&self.prefix)
+        key: K,
+    ) -> Result<impl DoubleEndedIterator<Item = Result<Event>> + use<K>> {
+        view::history(&self.prefix, &self.current()?, key.as_ref())
     }
 
     /// See [`Db::range`].
@@ -108,18 +186,18 @@ impl Keyspace {
     }
 
     fn scan(&self, interval: Interval) -> Result<Iter> {
-        let iter = Iter::new(self.db.shared().pin()?, interval.under(&self.prefix));
+        let iter = Iter::new(self.db.shared().pin()?, self.prefix.interval(interval));
         Ok(iter.without_prefix(self.prefix.len()))
     }
 
     /// See [`Db::len`].
     pub fn len(&self) -> Result<usize> {
-        Ok(self.range(..)?.keys().count())
+        self.in_snapshot(&self.current()?).len()
     }
 
     /// See [`Db::is_empty`].
     pub fn is_empty(&self) -> Result<bool> {
-        Ok(self.range(..)?.keys().next().is_none())
+        self.in_snapshot(&self.current()?).is_empty()
     }
 
     /// See [`Db::first`].
@@ -132,28 +210,118 @@ impl Keyspace {
         self.range(..)?.next_back().transpose()
     }
 
+    /// See [`Db::watch`].
+    pub fn watch(&self, key: impl AsRef<[u8]>) -> Result<Watcher> {
+        self.watch_with(WatchOptions::key(key.as_ref().to_vec()))
+    }
+
+    /// See [`Db::watch_prefix`]. An empty prefix watches the whole keyspace.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let jobs = db.keyspace("jobs");
+    /// let mut watcher = jobs.watch_prefix("")?;
+    /// db.keyspace("logs").put("1", "started")?;
+    /// jobs.put("2", "build")?;
+    /// assert_eq!(watcher.next().expect("the database is open")?.key(), "2");
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn watch_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<Watcher> {
+        self.watch_with(WatchOptions::prefix(prefix.as_ref().to_vec()))
+    }
+
+    /// See [`Db::watch_with`]. The keys in the options and in the events have no prefix, and an open range ends with the
+    /// keyspace.
+    pub fn watch_with(&self, options: WatchOptions) -> Result<Watcher> {
+        let mut watcher = self.db.watch_with(self.prefix.watch_options(options)?)?;
+        watcher.0.prefix_len = self.prefix.len();
+        Ok(watcher)
+    }
+}
+
+/// # Writing
+impl Keyspace {
+    /// See [`Db::put`].
+    pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64> {
+        self.db.put(self.prefix.nonempty_key(key.as_ref())?, value)
+    }
+
+    /// See [`Db::put_with_ttl`].
+    pub fn put_with_ttl(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<i64> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.db.put_with_ttl(key, value, ttl)
+    }
+
+    /// See [`Db::put_if_absent`].
+    pub fn put_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.db.put_if_absent(key, value)
+    }
+
+    /// See [`Db::compare_and_swap`].
+    pub fn compare_and_swap(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: impl AsRef<[u8]>,
+        new: impl AsRef<[u8]>,
+    ) -> Result<bool> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.db.compare_and_swap(key, expected, new)
+    }
+
+    /// See [`Db::compare_and_delete`].
+    pub fn compare_and_delete(
+        &self,
+        key: impl AsRef<[u8]>,
+        expected: impl AsRef<[u8]>,
+    ) -> Result<bool> {
+        self.db.compare_and_delete(self.key(key), expected)
+    }
+
+    /// See [`Db::delete`].
+    pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.db.delete(self.key(key))
+    }
+
+    /// See [`Db::delete_range`].
+    pub fn delete_range(&self, range: impl KeyBounds) -> Result<usize> {
+        self.db
+            .transaction(|tx| self.in_transaction(tx).delete_range(range))
+    }
+
+    /// See [`Db::delete_prefix`].
+    pub fn delete_prefix(&self, prefix: impl AsRef<[u8]>) -> Result<usize> {
+        self.db
+            .transaction(|tx| self.in_transaction(tx).delete_prefix(prefix))
+    }
+
+    /// Deletes all keys atomically. Returns how many existed.
+    ///
+    /// Like any transaction, it holds its keys in memory. For a large keyspace, use [`Db::drop_keyspace`].
+    pub fn clear(&self) -> Result<usize> {
+        self.db.transaction(|tx| self.in_transaction(tx).clear())
+    }
+
     /// See [`Db::pop_first`].
     pub fn pop_first(&self) -> Result<Option<(Bytes, Bytes)>> {
-        let popped = self.db.transaction(|tx| tx.pop_first_in(self.all()))?;
-        Ok(popped.map(|(key, value)| (key.slice(self.prefix.len()..), value)))
+        self.db
+            .transaction(|tx| self.in_transaction(tx).pop_first())
     }
 
     /// See [`Db::retain`].
-    pub fn retain(&self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) -> Result<usize> {
-        let keep = |key: &[u8], value: &[u8]| keep(&key[self.prefix.len()..], value);
-        self.db.transaction(|tx| tx.retain_in(self.all(), keep))
-    }
-
-    fn all(&self) -> Interval {
-        Interval::of(&..).under(&self.prefix)
+    pub fn retain(&self, keep: impl FnMut(&[u8], &[u8]) -> bool) -> Result<usize> {
+        self.db
+            .transaction(|tx| self.in_transaction(tx).retain(keep))
     }
 }
 
 impl fmt::Debug for Keyspace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let name = &self.prefix[MARK.len()..self.prefix.len() - 1];
-        f.debug_tuple("Keyspace")
-            .field(&String::from_utf8_lossy(name))
-            .finish()
+        f.debug_tuple("Keyspace").field(&self.prefix).finish()
     }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::iter::FusedIterator;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use varve_backend::Direction;
 
 use super::bounds::Interval;
@@ -60,6 +60,8 @@ pub struct TransactionIter<'a> {
     interval: Interval,
     /// The last key that each end has returned or skipped.
     passed: [Option<Bytes>; 2],
+    /// The bytes to remove from the front of each returned key.
+    prefix_len: usize,
 }
 
 /// The next key at one end.
@@ -78,7 +80,12 @@ impl<'a> TransactionIter<'a> {
             write_set,
             interval,
             passed: [None, None],
+            prefix_len: 0,
         }
+    }
+
+    pub(super) fn without_prefix(self, prefix_len: usize) -> Self {
+        Self { prefix_len, ..self }
     }
 
     fn advance(&mut self, direction: Direction) -> Option<Result<(Bytes, Bytes)>> {
@@ -88,7 +95,7 @@ impl<'a> TransactionIter<'a> {
         );
         // The first and the latest of the deleted keys that this call has passed.
         let mut skipped: Option<(Bytes, Bytes)> = None;
-        let pair = loop {
+        let mut pair = loop {
             let key = match self.step(direction) {
                 Some(Step::Deleted(key)) => key,
                 Some(Step::Pair(pair)) => break Some(pair),
@@ -107,8 +114,9 @@ impl<'a> TransactionIter<'a> {
         if let Some((a, b)) = skipped {
             gaps.add(a.clone().min(b.clone()), a.max(b));
         }
-        if let Some(Ok((key, _))) = &pair {
+        if let Some(Ok((key, _))) = &mut pair {
             self.passed[end] = Some(key.clone());
+            key.advance(self.prefix_len);
         }
         pair
     }
@@ -125,7 +133,7 @@ impl<'a> TransactionIter<'a> {
                 interval.skip_through(key, direction);
             }
         }
-        *self = Self::new(self.base, self.write_set, interval);
+        *self = Self::new(self.base, self.write_set, interval).without_prefix(self.prefix_len);
     }
 
     fn step(&mut self, direction: Direction) -> Option<Step> {

@@ -165,6 +165,8 @@ pub(super) struct Subscription {
     id: u64,
     mailbox: Arc<Mailbox>,
     registry: Arc<Subscriptions>,
+    /// The bytes to remove from the front of each key. All watched keys must have them.
+    pub prefix_len: usize,
 }
 
 impl Subscription {
@@ -209,6 +211,7 @@ impl Subscription {
             id,
             mailbox,
             registry: Arc::clone(registry),
+            prefix_len: 0,
         })
     }
 
@@ -229,7 +232,8 @@ impl Subscription {
         let (registry, slot) = (&self.registry, &self.mailbox.waker);
         let next = state.events.front();
         if next.is_some_and(|event| registry.is_visible_or_wake(event.revision(), slot)) {
-            return Poll::Ready(state.events.pop_front().map(Ok));
+            let event = state.events.pop_front();
+            return Poll::Ready(event.map(|event| Ok(event.without_prefix(self.prefix_len))));
         }
         if let Some(failure) = registry.failure.get() {
             // Any remaining events belong to commits that failed.

@@ -123,8 +123,18 @@ impl<'db> Transaction<'db> {
         self.scan(Interval::of_prefix(prefix.as_ref()))
     }
 
-    fn scan(&self, interval: Interval) -> Result<TransactionIter<'_>> {
+    pub(super) fn scan(&self, interval: Interval) -> Result<TransactionIter<'_>> {
         Ok(TransactionIter::new(self.base()?, &self.writes, interval))
+    }
+
+    /// Corrects the index's count by this transaction's writes, so it reads no values.
+    pub(super) fn count(&self, interval: Interval) -> Result<usize> {
+        let (base, mut puts, mut replaced) = (self.base()?, 0, 0);
+        for (key, write) in self.writes.range(&interval) {
+            puts += usize::from(write.value().is_some());
+            replaced += usize::from(base.contains_key(key)?);
+        }
+        Ok(Iter::new(base.clone(), interval).keys().count() + puts - replaced)
     }
 
     pub(super) fn pop_first_in(&mut self, interval: Interval) -> Result<Option<(Bytes, Bytes)>> {
@@ -238,7 +248,7 @@ impl<'db> Transaction<'db> {
         self.delete_interval(Interval::of_prefix(prefix.as_ref()))
     }
 
-    fn delete_interval(&mut self, interval: Interval) -> Result<usize> {
+    pub(super) fn delete_interval(&mut self, interval: Interval) -> Result<usize> {
         let own = self.writes.range(&interval);
         let own = own.filter_map(|(key, write)| write.value().map(|_| key.clone()));
         let committed = Iter::new(self.base()?.clone(), interval).keys();
@@ -248,6 +258,24 @@ impl<'db> Transaction<'db> {
             self.writes.delete(key);
         }
         Ok(keys.len())
+    }
+
+    /// Deletes the first committed keys of `interval`, until it reaches either limit. Returns their number and the last one.
+    pub(super) fn delete_committed(
+        &mut self,
+        interval: Interval,
+        max_keys: usize,
+        max_bytes: usize,
+    ) -> Result<(usize, Option<Bytes>)> {
+        let (mut count, mut last) = (0, None);
+        for key in Iter::new(self.base()?.clone(), interval).keys() {
+            self.writes.delete(&key);
+            (count, last) = (count + 1, Some(key));
+            if count >= max_keys || self.writes.bytes() >= max_bytes {
+                break;
+            }
+        }
+        Ok((count, last))
     }
 
     /// Overrides the database's [default durability](crate::DbOptions::durability) for this transaction.

@@ -1,10 +1,12 @@
 //! The embedding API, `Db`.
 
+mod any_key;
 mod any_log;
 mod collections;
 mod crash;
 mod files;
 mod iterators;
+mod keyspaces;
 mod lifecycle;
 mod lineage;
 mod links;
@@ -18,4 +20,5 @@ mod shortage;
 mod support;
 mod transactions;
 mod ttl;
+mod typed;
 mod watch;

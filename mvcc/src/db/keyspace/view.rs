@@ -1,0 +1,205 @@
+//! A keyspace inside a snapshot, a transaction or a batch.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::prefix::Prefix;
+use super::source::{KeySource, Span};
+use crate::db::batch::WriteBatch;
+use crate::db::bounds::{Interval, KeyBounds};
+use crate::db::snapshot::Snapshot;
+use crate::db::transaction::Transaction;
+use crate::error::Result;
+use crate::pair::{Event, Pair};
+
+/// One [`Keyspace`](crate::Keyspace) inside a snapshot, a transaction or a batch.
+///
+/// Its keys have no prefix, and no range leaves the keyspace. A view is as cheap to create as a clone of the keyspace.
+///
+/// | `S` | Created by | Can |
+/// |---|---|---|
+/// | `&Snapshot` | [`in_snapshot`](crate::Keyspace::in_snapshot) | Read |
+/// | `&mut Transaction` | [`in_transaction`](crate::Keyspace::in_transaction) | Read and write |
+/// | `&Transaction` | [`in_transaction_ref`](crate::Keyspace::in_transaction_ref) | Read |
+/// | `&mut WriteBatch` | [`in_batch`](crate::Keyspace::in_batch) | Write |
+#[derive(Clone, Debug)]
+pub struct KeyspaceView<S> {
+    prefix: Prefix,
+    source: S,
+}
+
+impl<S> KeyspaceView<S> {
+    pub(super) fn new(prefix: &Prefix, source: S) -> Self {
+        let prefix = prefix.clone();
+        Self { prefix, source }
+    }
+}
+
+/// # Reading
+impl<S: KeySource> KeyspaceView<S> {
+    /// Returns the value of a key.
+    pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
+        self.source.value_of(&self.prefix.key(key.as_ref()))
+    }
+
+    /// Returns whether a key exists.
+    pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.source.has(&self.prefix.key(key.as_ref()))
+    }
+
+    /// Iterates over a range of keys. `..` covers the keyspace.
+    pub fn range(&self, range: impl KeyBounds) -> Result<S::Iter<'_>> {
+        self.scan(Interval::of(&range))
+    }
+
+    /// Iterates over the keys that start with `prefix`.
+    pub fn prefix(&self, prefix: impl AsRef<[u8]>) -> Result<S::Iter<'_>> {
+        self.scan(Interval::of_prefix(prefix.as_ref()))
+    }
+
+    fn scan(&self, interval: Interval) -> Result<S::Iter<'_>> {
+        let span = Span(self.prefix.interval(interval));
+        self.source.pairs_in(span, self.prefix.len())
+    }
+
+    /// The number of keys.
+    pub fn len(&self) -> Result<usize> {
+        self.source.count_in(Span(self.prefix.all()))
+    }
+
+    /// Whether the keyspace has no keys.
+    pub fn is_empty(&self) -> Result<bool> {
+        Ok(self.first_key(..)?.is_none())
+    }
+
+    /// The pair with the lowest key.
+    pub fn first(&self) -> Result<Option<(Bytes, Bytes)>> {
+        self.range(..)?.next().transpose()
+    }
+
+    /// The pair with the highest key.
+    pub fn last(&self) -> Result<Option<(Bytes, Bytes)>> {
+        self.range(..)?.next_back().transpose()
+    }
+
+    pub(in crate::db) fn first_key(&self, range: impl KeyBounds) -> Result<Option<Bytes>> {
+        let span = Span(self.prefix.interval(Interval::of(&range)));
+        let key = self.source.first_key_in(span)?;
+        Ok(key.map(|key| key.slice(self.prefix.len()..)))
+    }
+}
+
+/// # Reading a snapshot
+impl KeyspaceView<&Snapshot> {
+    /// See [`Snapshot::get_with`].
+    pub fn get_with<T>(
+        &self,
+        key: impl AsRef<[u8]>,
+        read: impl FnOnce(&[u8]) -> T,
+    ) -> Result<Option<T>> {
+        self.source.get_with(self.prefix.key(key.as_ref()), read)
+    }
+
+    /// See [`Snapshot::get_pair`].
+    pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
+        let pair = self.source.get_pair(self.prefix.key(key.as_ref()))?;
+        Ok(pair.map(|pair| pair.without_prefix(self.prefix.len())))
+    }
+
+    /// See [`Snapshot::history`].
+    pub fn history<K: AsRef<[u8]>>(
+        &self,
+        key: K,
+    ) -> Result<impl DoubleEndedIterator<Item = Result<Event>> + use<K>> {
+        history(&self.prefix, self.source, key.as_ref())
+    }
+}
+
+pub(super) fn history(
+    prefix: &Prefix,
+    snapshot: &Snapshot,
+    key: &[u8],
+) -> Result<impl DoubleEndedIterator<Item = Result<Event>> + use<>> {
+    let (events, len) = (snapshot.history(prefix.key(key)), prefix.len());
+    Ok(events.map(move |event| Ok(event?.without_prefix(len))))
+}
+
+/// # Writing in a transaction
+impl KeyspaceView<&mut Transaction<'_>> {
+    /// See [`Transaction::put`].
+    pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.source.put(key, value)
+    }
+
+    /// See [`Transaction::put_with_ttl`].
+    pub fn put_with_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<()> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.source.put_with_ttl(key, value, ttl)
+    }
+
+    /// Deletes a key. Returns whether it existed.
+    pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
+        self.source.delete(self.prefix.key(key.as_ref()))
+    }
+
+    /// Deletes a range of keys. Returns how many existed.
+    pub fn delete_range(&mut self, range: impl KeyBounds) -> Result<usize> {
+        let interval = self.prefix.interval(Interval::of(&range));
+        self.source.delete_interval(interval)
+    }
+
+    /// Deletes the keys that start with `prefix`. Returns how many existed.
+    pub fn delete_prefix(&mut self, prefix: impl AsRef<[u8]>) -> Result<usize> {
+        let interval = self.prefix.interval(Interval::of_prefix(prefix.as_ref()));
+        self.source.delete_interval(interval)
+    }
+
+    /// Deletes all keys. Returns how many existed.
+    pub fn clear(&mut self) -> Result<usize> {
+        self.source.delete_interval(self.prefix.all_with_bare_key())
+    }
+
+    /// Deletes the pair with the lowest key, and returns it.
+    pub fn pop_first(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+        let popped = self.source.pop_first_in(self.prefix.all())?;
+        Ok(popped.map(|(key, value)| (key.slice(self.prefix.len()..), value)))
+    }
+
+    /// Deletes the pairs for whose key and value `keep` returns false. Returns how many there were.
+    pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) -> Result<usize> {
+        let keep = |key: &[u8], value: &[u8]| keep(&key[self.prefix.len()..], value);
+        self.source.retain_in(self.prefix.all(), keep)
+    }
+}
+
+/// # Writing in a batch
+impl KeyspaceView<&mut WriteBatch> {
+    /// See [`WriteBatch::put`].
+    pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.source.put(key, value)
+    }
+
+    /// See [`WriteBatch::put_with_ttl`].
+    pub fn put_with_ttl(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        ttl: Duration,
+    ) -> Result<()> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.source.put_with_ttl(key, value, ttl)
+    }
+
+    /// See [`WriteBatch::delete`].
+    pub fn delete(&mut self, key: impl AsRef<[u8]>) {
+        self.source.delete(self.prefix.key(key.as_ref()));
+    }
+}

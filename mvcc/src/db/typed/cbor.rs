@@ -1,0 +1,72 @@
+//! The value codec for serde's types.
+
+use std::borrow::Cow;
+use std::fmt;
+use std::marker::PhantomData;
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::value::{CodecError, ValueCodec};
+
+/// A [`ValueCodec`] that stores any serde type as CBOR (RFC 8949). It needs the `serde` feature.
+///
+/// CBOR stores field names and the kind of each value, so a value that does not fit `T` is an
+/// [`Error::Decode`](crate::Error::Decode), and so is one that is nested over 256 levels deep. What fits follows serde's
+/// rules, which let a struct evolve: unknown fields are ignored unless it has `#[serde(deny_unknown_fields)]`, and a missing
+/// `Option` is `None`. As in JSON, `Some(None)` and `Some(())` are read as `None`.
+///
+/// ```
+/// use serde::{Deserialize, Serialize};
+/// use varve_mvcc::Cbor;
+///
+/// #[derive(Debug, PartialEq, Serialize, Deserialize)]
+/// struct User {
+///     name: String,
+///     is_admin: bool,
+/// }
+///
+/// # let db = varve_mvcc::Db::in_memory()?;
+/// let users = db.keyspace("users").typed::<u64, Cbor<User>>();
+/// let ada = User { name: "Ada".into(), is_admin: true };
+/// users.put(1, &ada)?;
+/// assert_eq!(users.get(1)?, Some(ada));
+/// # Ok::<(), varve_mvcc::Error>(())
+/// ```
+pub struct Cbor<T>(PhantomData<fn() -> T>);
+
+impl<T: Serialize + DeserializeOwned> ValueCodec for Cbor<T> {
+    const NAME: &'static str = "cbor";
+    type Input = T;
+    type Value = T;
+
+    fn encode(value: &T) -> Result<Cow<'_, [u8]>, CodecError> {
+        let mut bytes = Vec::new();
+        ciborium::into_writer(value, &mut bytes).map_err(|error| match error {
+            ciborium::ser::Error::Io(error) => error.to_string(),
+            ciborium::ser::Error::Value(reason) => reason,
+        })?;
+        Ok(bytes.into())
+    }
+
+    fn decode(mut bytes: &[u8]) -> Result<T, CodecError> {
+        use ciborium::de::Error;
+        // The library's own messages are debug output.
+        let value = ciborium::from_reader(&mut bytes).map_err(|error| match error {
+            Error::Io(_) => "the CBOR value is truncated".to_owned(),
+            Error::Syntax(offset) => format!("invalid CBOR at byte {offset}"),
+            Error::Semantic(_, reason) => reason,
+            Error::RecursionLimitExceeded => "the CBOR value is nested too deeply".to_owned(),
+        })?;
+        if !bytes.is_empty() {
+            return Err(format!("{} bytes of the CBOR value are left over", bytes.len()).into());
+        }
+        Ok(value)
+    }
+}
+
+impl<T> fmt::Debug for Cbor<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Cbor<{}>", std::any::type_name::<T>())
+    }
+}
