@@ -15,6 +15,8 @@
 //! 6. A blocking write commits after the asynchronous batches that were submitted before it, and after the expiry of
 //!    every overdue key that it has hidden or replaces.
 
+#[cfg(any(feature = "btree", feature = "lsm"))]
+mod access;
 mod admission;
 mod batch;
 mod bounds;

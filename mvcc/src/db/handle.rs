@@ -108,7 +108,13 @@ impl DbOptions {
     /// ```
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn open(mut self, path: impl AsRef<Path>) -> Result<Db> {
-        let opened = super::open::engine(&self, path.as_ref())?;
+        self.fs = self.access.apply(self.fs)?;
+        // A read-only database still writes its backups.
+        let mut for_engine = self.clone();
+        if self.is_read_only {
+            for_engine.fs = super::access::for_reader(&self.fs);
+        }
+        let opened = super::open::engine(&for_engine, path.as_ref())?;
         self.engine = Some(opened.kind);
         self.start(opened.engine, opened.log, opened.reserve)
     }
@@ -142,6 +148,7 @@ impl DbOptions {
         #[cfg(any(feature = "btree", feature = "lsm"))]
         let options = Self {
             engine: None,
+            fs: self.access.apply(self.fs)?,
             ..self
         };
         #[cfg(not(any(feature = "btree", feature = "lsm")))]
@@ -186,7 +193,7 @@ impl Db {
     ///
     /// `path` can also be an existing file in bbolt's format, such as a copy of an etcd snapshot, which is then
     /// modified in place. A server's database opens only [read-only](DbOptions::read_only).
-    /// Returns [`Error::Locked`](crate::Error::Locked) if the database is already open.
+    /// Returns [`Error::Locked`](crate::Error::Locked) if the database is already open, even read-only.
     ///
     /// ```
     /// use varve_mvcc::{Db, Error};

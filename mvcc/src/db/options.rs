@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+#[cfg(any(feature = "btree", feature = "lsm"))]
+use super::access::FileAccess;
 use super::retention::Retention;
 use super::ttl::{self, WallClock};
 use crate::clock::Clock;
@@ -20,6 +22,8 @@ pub struct DbOptions {
     pub(super) engine: Option<EngineKind>,
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub(super) fs: varve_vfs::DynFs,
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub(super) access: FileAccess,
     pub(super) is_read_only: bool,
     pub(super) durability: Durability,
     pub(super) retention: Retention,
@@ -33,6 +37,8 @@ impl Default for DbOptions {
             engine: None,
             #[cfg(any(feature = "btree", feature = "lsm"))]
             fs: varve_vfs::RealFs::shared(),
+            #[cfg(any(feature = "btree", feature = "lsm"))]
+            access: FileAccess::default(),
             is_read_only: false,
             durability: Durability::Immediate,
             retention: Retention::default(),
@@ -84,10 +90,49 @@ impl DbOptions {
         self
     }
 
+    /// Sets the Unix permission bits of the files that the database creates, including its backups. The default is `0o600`.
+    ///
+    /// New directories get the same bits, and are searchable wherever they are readable. The process's umask applies, and
+    /// existing files keep their modes. Opening fails unless `mode` has only read and write bits, and both for the owner.
+    /// Windows ignores it.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path().join("data");
+    /// // The owner's group can open it read-only.
+    /// let db = varve_mvcc::Db::options().file_mode(0o640).open(path)?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn file_mode(mut self, mode: u32) -> Self {
+        self.access.mode = Some(mode);
+        self
+    }
+
+    /// Sets whether files are read through memory maps, which is the default on 64-bit Unix systems.
+    ///
+    /// Without them, reads are slower, because they use system calls. In return, a failing disk or a truncated file causes
+    /// an error instead of `SIGBUS`, no handler for that signal is installed, and the files take no address space.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// let db = varve_mvcc::Db::options().memory_map(false).open(dir.path())?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub fn memory_map(mut self, enabled: bool) -> Self {
+        self.access.is_unmapped = !enabled;
+        self
+    }
+
     /// Opens an existing database without changing its files. Writes return [`Error::ReadOnly`](crate::Error::ReadOnly).
     ///
-    /// Expired keys are hidden instead of deleted, and the retention settings have no effect. The database is locked as
-    /// usual. This also opens the database of a stopped server, given the path of its file or LSM directory.
+    /// Any number of read-only databases can have a path open at once, in any processes, but not together with a writable
+    /// one: whichever comes second gets [`Error::Locked`](crate::Error::Locked). A reader needs no write permission, so it
+    /// works on a read-only file system. After a crash, each reader applies the log in its own memory.
+    ///
+    /// Expired keys are hidden instead of deleted, and the retention settings have no effect. This also opens the database
+    /// of a stopped server, given the path of its file or LSM directory.
     ///
     /// ```
     /// use varve_mvcc::{Db, Error};
@@ -98,6 +143,9 @@ impl DbOptions {
     /// let db = Db::options().read_only(true).open(path)?;
     /// assert_eq!(db.get("color")?, Some("red".into()));
     /// assert!(matches!(db.put("color", "blue"), Err(Error::ReadOnly)));
+    ///
+    /// let second_reader = Db::options().read_only(true).open(path)?;
+    /// assert!(matches!(Db::open(path), Err(Error::Locked { .. })));
     /// # Ok::<(), Error>(())
     /// ```
     pub fn read_only(mut self, read_only: bool) -> Self {

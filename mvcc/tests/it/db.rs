@@ -1,5 +1,6 @@
 //! The embedding API, `Db`.
 
+mod access;
 mod any_key;
 mod any_log;
 mod collections;
