@@ -51,6 +51,8 @@ pub(crate) struct Appender {
     /// A commit that would end after this starts a new log.
     pub(crate) capacity: u64,
     pub(crate) commits: u32,
+    /// The lookups that replaying its commits takes.
+    pub(crate) searches: u64,
     pub(crate) small_in_a_row: u32,
     /// Whether its index is durable.
     pub(crate) is_sealed: bool,
@@ -106,6 +108,7 @@ impl Appender {
             len,
             capacity,
             commits: 0,
+            searches: 0,
             small_in_a_row: 0,
             is_sealed: false,
         })
@@ -129,6 +132,13 @@ impl Appender {
         self.handle.sync_data().map_err(io("sync"))?;
         (self.len, self.small_in_a_row) = (self.end, 0);
         Ok(())
+    }
+
+    /// Removes the zeros after the last commit, which recovery would have to read. Either length is valid.
+    pub(crate) fn drop_zero_tail(&mut self) {
+        if self.len > self.end && self.handle.set_len(self.end).is_ok() {
+            self.len = self.end;
+        }
     }
 
     /// Writes the last part of a commit; the whole is durable when this returns `Ok`.

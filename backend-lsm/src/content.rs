@@ -23,6 +23,7 @@ use run::{LastBlock, Run, Slot};
 pub(crate) mod caches;
 pub(crate) mod cursor;
 pub(crate) mod dead;
+pub(crate) mod index;
 mod key_filter;
 pub(crate) mod memory;
 pub(crate) mod part;
@@ -31,6 +32,9 @@ mod row_cache;
 mod rows;
 pub(crate) mod run;
 pub(crate) mod scan;
+
+/// So many rows of a batch are prefetched together, so that their cache misses overlap.
+const GROUP_KEYS: usize = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
@@ -53,18 +57,35 @@ pub(crate) struct Edit {
     last: Vec<LastBlock>,
 }
 
+impl Edit {
+    /// The number of lookups that found a stored record. Recovery repeats them.
+    pub(crate) fn searches(&self) -> u64 {
+        self.last.iter().map(|last| last.searches).sum()
+    }
+}
+
 /// A value that was looked for.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
     Stored(Hit<'a>, &'a Slot),
     InMemory(&'a Bytes),
+    Decompressed(Bytes),
 }
 
 impl Found<'_> {
+    #[inline]
+    fn decompressed(self) -> Result<Self> {
+        let Self::Stored(hit, slot) = &self else {
+            return Ok(self);
+        };
+        Ok(hit.decompress(&slot.part)?.map_or(self, Self::Decompressed))
+    }
+
     pub(crate) fn value(&self) -> &[u8] {
         match self {
             Self::Stored(hit, _) => hit.value(),
             Self::InMemory(value) => value,
+            Self::Decompressed(value) => value,
         }
     }
 
@@ -72,7 +93,20 @@ impl Found<'_> {
         match self {
             Self::Stored(hit, slot) => hit.keep(&slot.part.file),
             Self::InMemory(value) => value.clone(),
+            Self::Decompressed(value) => value,
         }
+    }
+}
+
+/// The key's live pair if the row cache has it in `cell` or the next one. It is the only live one (invariant 1).
+fn probe<'a>(slot: &'a Slot, cell: usize, key: &[u8]) -> Option<Found<'a>> {
+    let probe = match slot.part.probe(cell, key) {
+        Probe::Missing => slot.part.probe(cell + 1, key),
+        probe => probe,
+    };
+    match probe {
+        Probe::Found(hit) if !slot.dead.has(hit.ordinal) => Some(Found::Stored(hit, slot)),
+        _ => None,
     }
 }
 
@@ -102,7 +136,8 @@ impl Content {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>> {
-        self.find(key, Access::Row)
+        let found = self.find(key, Access::Row)?;
+        found.map(Found::decompressed).transpose()
     }
 
     fn find(&self, key: &[u8], access: Access) -> Result<Option<Found<'_>>> {
@@ -137,31 +172,39 @@ impl Content {
         } else {
             Access::Row
         };
-        let mut last: Option<(&Slot, usize)> = None;
-        for (_, at) in order {
-            // A live pair in the last key's cell, or the next one, is the only live one (invariant 1).
-            let nearby = last.and_then(|(slot, cell)| {
-                let probe = match slot.part.probe(cell, keys[at]) {
-                    Probe::Missing => slot.part.probe(cell + 1, keys[at]),
-                    probe => probe,
-                };
-                match probe {
-                    Probe::Found(hit) if !slot.dead.has(hit.ordinal) => {
-                        Some(Found::Stored(hit, slot))
-                    }
-                    _ => None,
+        let (mut last, mut is_clustered): (Option<(&Slot, usize)>, _) = (None, false);
+        for group in order.chunks(GROUP_KEYS) {
+            let mut located = [None; GROUP_KEYS];
+            if !is_clustered && group.len() > 1 {
+                for (cell, (_, at)) in located.iter_mut().zip(group) {
+                    *cell = self.locate(keys[*at]);
                 }
-            });
-            if let Some(value) =
-                nearby.map_or_else(|| self.find(keys[at], access), |hit| Ok(Some(hit)))?
-            {
+            }
+            for (located, &(_, at)) in located.into_iter().zip(group) {
+                let nearby = located.or(last.filter(|_| is_clustered));
+                let value = match nearby.and_then(|(slot, cell)| probe(slot, cell, keys[at])) {
+                    Some(value) => Some(value),
+                    None => self.find(keys[at], access)?,
+                };
+                let Some(value) = value else { continue };
                 if let Found::Stored(hit, slot) = &value {
+                    is_clustered = last.is_some_and(|(other, cell)| {
+                        std::ptr::eq(other, *slot) && hit.cell <= cell + 1
+                    });
                     last = Some((slot, hit.cell));
                 }
-                found(at, value);
+                found(at, value.decompressed()?);
             }
         }
         Ok(())
+    }
+
+    /// The cell that probably has the key, according to the row cache. Starts loading the row into the CPU cache.
+    fn locate(&self, key: &[u8]) -> Option<(&Slot, usize)> {
+        self.runs().find_map(|run| {
+            let slot = run.slot(run.place(key)?)?;
+            Some((slot, slot.part.prefetch_row(key)?))
+        })
     }
 
     /// Takes a key out of the runs. Returns whether it was there.

@@ -12,8 +12,8 @@ use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, MutexGuard};
 use varve_backend::{
-    Batch, Checkpoint, Engine, ErrorKind, Export, Hint, ImageExport, Reclaimed, Result,
-    ScrubPosition, Sizes, Snapshot,
+    Batch, Checkpoint, Engine, ErrorKind, Export, Hint, ImageExport, IndexAccess, IndexFile,
+    Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, RealFs, open_hint, replace_hint};
 
@@ -22,6 +22,7 @@ use crate::options::LsmOptions;
 use crate::store::Store;
 
 mod check;
+mod index_file;
 pub(crate) mod open;
 mod recovery;
 mod scrub;
@@ -53,8 +54,45 @@ impl LsmEngine {
     /// files are missing or corrupt, and [`ErrorKind::Invalid`] for invalid options. A rejected
     /// store is not modified.
     pub fn open(fs: DynFs, dir: impl AsRef<Path>, options: LsmOptions) -> Result<Self> {
-        let fs = varve_vfs::anchor(&fs, dir.as_ref());
-        let (store, keeper) = open(&fs, dir.as_ref(), &options)?;
+        Self::start(&fs, dir.as_ref(), &options, false)
+    }
+
+    /// Like [`open`](Self::open), and compresses each value with its file's dictionary where that saves space. Such
+    /// files are smaller, and a lookup decompresses only one value. Logs are also compressed while commits pause.
+    ///
+    /// These files have format version 2, which release 0.2 rejects. While a store has any, `open` also writes them. To
+    /// convert it to version 1, open it with a [`compression`](LsmOptions::compression) of 0 and call
+    /// [`reclaim`](Engine::reclaim).
+    ///
+    /// ```
+    /// # let scratch = tempfile::tempdir().unwrap();
+    /// # std::env::set_current_dir(&scratch).unwrap();
+    /// use varve_backend_lsm::{LsmEngine, LsmOptions, vfs::RealFs};
+    ///
+    /// let db = LsmEngine::open_with_dictionaries(RealFs::shared(), "orders", LsmOptions::default())?;
+    /// db.close()?;
+    /// # Ok::<(), varve_backend::Error>(())
+    /// ```
+    pub fn open_with_dictionaries(
+        fs: DynFs,
+        dir: impl AsRef<Path>,
+        options: LsmOptions,
+    ) -> Result<Self> {
+        Self::start(&fs, dir.as_ref(), &options, true)
+    }
+
+    fn start(
+        fs: &DynFs,
+        dir: &Path,
+        options: &LsmOptions,
+        wants_dictionaries: bool,
+    ) -> Result<Self> {
+        let (store, keeper) = open(
+            &varve_vfs::anchor(fs, dir),
+            dir,
+            options,
+            wants_dictionaries,
+        )?;
         let store = Arc::new(store);
         let keeper = keeper.map(|keeper| Arc::new(Mutex::new(keeper)));
         let background = match &keeper {
@@ -87,12 +125,13 @@ impl LsmEngine {
         &self.store.dir
     }
 
-    /// Runs all pending flushes and compactions, for stores without a background thread.
+    /// Runs all pending flushes and compactions, for stores without a background thread. This includes the work that
+    /// otherwise waits for a pause in the commits.
     ///
     /// # Errors
     /// An I/O error or corruption. The engine then rejects commits, unless it only lacked disk space or descriptors.
     pub fn maintain(&self) -> Result<()> {
-        while self.step()? {}
+        while self.step(Schedule::IDLE)? {}
         Ok(())
     }
 
@@ -108,13 +147,13 @@ impl LsmEngine {
     }
 
     /// Runs one step of maintenance, and returns whether there was any.
-    fn step(&self) -> Result<bool> {
+    fn step(&self, schedule: Schedule) -> Result<bool> {
         let Some(keeper) = &self.keeper else {
             return Ok(false);
         };
         let mut keeper = keeper.lock();
         self.store.writer.lock().refuse_if_unusable(&self.store)?;
-        let step = keeper.step(&self.store, Schedule::AT_ONCE);
+        let step = keeper.step(&self.store, schedule);
         if let Err(error) = &step {
             self.store.fail(error);
         }
@@ -129,7 +168,7 @@ impl LsmEngine {
             return Ok(());
         };
         self.store.publish(prepared.buckets.clone());
-        while self.step()? {}
+        while self.step(Schedule::AT_ONCE)? {}
         self.store.writer.lock().write(&self.store, prepared)?;
         Ok(())
     }
@@ -139,19 +178,24 @@ impl LsmEngine {
         let Some(keeper) = &self.keeper else {
             return Ok(None);
         };
-        self.store.hurry.store(true, Ordering::Relaxed);
-        let keeper = keeper.lock();
-        self.store.hurry.store(false, Ordering::Relaxed);
+        let keeper = self.hurry(|| keeper.lock());
         self.store.writer.lock().refuse_if_unusable(&self.store)?;
         Ok(Some(keeper))
+    }
+
+    /// Lifts the keeper's rate limit during `wait`, and interrupts its optional work.
+    fn hurry<T>(&self, wait: impl FnOnce() -> T) -> T {
+        self.store.hurry.fetch_add(1, Ordering::Relaxed);
+        let result = wait();
+        self.store.hurry.fetch_sub(1, Ordering::Relaxed);
+        result
     }
 
     fn note_clean_end(&self) -> Result<()> {
         let Some(keeper) = &self.keeper else {
             return Ok(());
         };
-        let mut keeper = keeper.lock();
-        let noted = keeper.note_clean_end(&self.store);
+        let noted = self.hurry(|| keeper.lock().note_clean_end(&self.store));
         if let Err(error) = &noted {
             self.store.fail(error);
         }
@@ -159,7 +203,7 @@ impl LsmEngine {
     }
 
     /// Limits the row cache, which lets a lookup verify one row instead of its block. It needs about 10 bytes per row, and the
-    /// default is 128 MiB.
+    /// default is 128 MiB. Cached indexes and key filters count toward the limit, and may use half of it.
     pub fn set_row_cache_limit(&self, bytes: usize) {
         self.store.cache.rows.set_limit(bytes);
     }
@@ -190,10 +234,10 @@ impl Engine for LsmEngine {
         }
         writer.commit(&self.store, batch)?;
         drop(writer);
-        match &self.background {
-            Some(background) => background.wake(),
+        let background = self.background.as_ref();
+        if background.is_none_or(|background| background.wake().is_err()) {
             // The commit itself is durable. If this fails the next one says so.
-            None => drop(self.step()),
+            drop(self.step(Schedule::AT_ONCE));
         }
         Ok(())
     }
@@ -239,6 +283,14 @@ impl Engine for LsmEngine {
         }
     }
 
+    fn relocation_bytes(&self) -> u64 {
+        self.store.newest().largest_file_bytes()
+    }
+
+    fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
+        index_file::open(self, access)
+    }
+
     fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
         let path = self.store.dir.join(HINT);
         self.keeper.is_some() && replace_hint(&*self.store.fs, &path, blocks).is_ok()
@@ -249,8 +301,8 @@ impl Engine for LsmEngine {
         Some(Box::new(hint))
     }
 
-    /// Records the valid length of the newest log, so that recovery can distinguish corruption from
-    /// a torn write.
+    /// Seals the newest log unless it is short, so that the next open replays little and writes nothing. Also records its
+    /// valid length, so that recovery can distinguish corruption from a torn write.
     fn prepare_reopening(&self) {
         drop(self.note_clean_end());
     }

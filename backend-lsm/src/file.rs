@@ -17,12 +17,19 @@ use bytes::Bytes;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, Map};
 
+use crate::format::block::{HEADER_LEN, Header, Kind, Place, verify};
 use crate::read_ahead::{self, Pattern};
 
 /// Scattered reads never start loading a whole file before there have been this many.
 const MIN_SCATTERED_READS: u64 = 64;
 /// The size of a read that costs about as much as a scattered one.
 const WARM_UP_BYTES: u64 = 256 << 10;
+
+/// The CPU prefetches the rest of a longer read by itself.
+const PREFETCH_BYTES: usize = 512;
+
+/// The offset of the first dictionary in a sorted file, directly after the header.
+pub(crate) const DICTIONARY_OFFSET: u64 = 40;
 
 /// Bytes are not what the format demands.
 pub(crate) fn corrupt(
@@ -82,6 +89,8 @@ enum Source {
 pub(crate) struct DataFile {
     pub(crate) number: u64,
     pub(crate) path: PathBuf,
+    /// The size of each of its two `Dictionary` blocks with padding, or 0.
+    pub(crate) dictionary_span: u32,
     source: Source,
     len: AtomicU64,
     /// Whether `read_ahead.rs` has replaced the kernel's read-ahead.
@@ -122,6 +131,7 @@ impl DataFile {
         Ok(Self {
             number,
             path,
+            dictionary_span: 0,
             source,
             len: AtomicU64::new(len),
             has_own_read_ahead: AtomicBool::new(false),
@@ -160,6 +170,13 @@ impl DataFile {
             && let Ok(len) = usize::try_from(range.end.min(self.len()).saturating_sub(range.start))
         {
             map.will_need(start, len);
+        }
+    }
+
+    /// Starts loading the beginning of a range into the CPU cache.
+    pub(crate) fn prefetch(&self, offset: u64, len: usize) {
+        if let (Source::Map(map), Ok(offset)) = (&self.source, usize::try_from(offset)) {
+            map.prefetch(offset, len.min(PREFETCH_BYTES));
         }
     }
 
@@ -205,7 +222,7 @@ impl DataFile {
     /// Exactly `len` bytes at `offset`.
     pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Buf<'_>> {
         if let Some(bytes) = self.mapped(offset, len) {
-            if len > read_ahead::PAGE_BYTES
+            if read_ahead::spans_pages(offset, len)
                 && let Some((map, range)) = self.advisable(offset, len)
             {
                 read_ahead::load(map, range);
@@ -226,6 +243,36 @@ impl DataFile {
             }
             Err(e) => Err(Error::io("read", &self.path, e)),
         }
+    }
+
+    pub(crate) const fn place(&self, offset: u64) -> Place {
+        let file = self.number;
+        Place { file, offset }
+    }
+
+    /// Verifies the checksum of the block that was read at `offset`.
+    pub(crate) fn verify(&self, block: &[u8], offset: u64, what: &'static str) -> Result<()> {
+        verify(block, self.place(offset)).map_err(|(found, expected)| {
+            let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
+            self.corrupt(offset, what, expected, found)
+        })
+    }
+
+    /// The locations of the dictionary, at the start and the end of the file. They are empty if it has none.
+    pub(crate) fn dictionary_copies(&self) -> [Range<u64>; 2] {
+        let span = u64::from(self.dictionary_span);
+        [DICTIONARY_OFFSET, self.len().saturating_sub(span)].map(|start| start..start + span)
+    }
+
+    /// Reads and verifies one copy of the dictionary.
+    pub(crate) fn read_dictionary(&self, copy: Range<u64>) -> Result<Vec<u8>> {
+        let offset = copy.start;
+        let header = Header::read(&self.read(offset, HEADER_LEN)?, self.place(offset))
+            .filter(|header| header.kind == Kind::Dictionary && header.span() == copy.end - offset)
+            .ok_or_else(|| self.corrupt(offset, "dictionary", "a valid header", "invalid data"))?;
+        let mut block = self.read(offset, header.block_len())?.to_vec();
+        self.verify(&block, offset, "dictionary checksum")?;
+        Ok(block.split_off(HEADER_LEN))
     }
 
     /// Bytes that stay valid however long they are kept; the file, with its name or without, stays with them.

@@ -6,4 +6,5 @@ pub(crate) mod cells;
 pub(crate) mod gone;
 pub(crate) mod packed;
 pub(crate) mod pairs;
+pub(crate) mod values;
 pub(crate) mod wire;

@@ -14,6 +14,7 @@
 //! descriptors can be repeated. If only the manifest could not be written, the step takes effect in memory and the old
 //! files stay until a later write succeeds. After any other error, the store rejects commits.
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Instant;
 
@@ -24,7 +25,7 @@ use crate::content::Content;
 use crate::content::run::Run;
 use crate::content::scan::LsmScan;
 use crate::file::file_path;
-use crate::format::block::{Blocks, Place};
+use crate::format::block::Blocks;
 use crate::manifest::{CleanEnd, FileState, Manifest, State, bucket_states};
 use crate::reserve::{Purpose, defer_shortage, is_disk_full};
 use crate::store::Store;
@@ -33,6 +34,7 @@ use crate::version::Buckets;
 mod background;
 mod checkpoint;
 mod dying;
+mod idle;
 mod pace;
 mod pick;
 mod reclaim;
@@ -40,15 +42,20 @@ mod replace;
 mod sorted;
 #[cfg(test)]
 mod tests;
+mod train;
 
 pub(crate) use background::Background;
 
 use dying::DyingFiles;
+use pick::Picked;
 use replace::{Replacement, as_content, move_out};
 use sorted::{Sorter, put_index};
+use train::{Codec, Trainer};
 
 /// Marks that may be left to be taken over while commits wait.
 const FEW_MARKS: usize = 500;
+/// A rewrite uses a dictionary if that saves a quarter.
+const MAX_REWRITE_PERCENT: usize = 75;
 
 #[derive(Debug)]
 pub(crate) struct Keeper {
@@ -65,6 +72,9 @@ pub(crate) struct Keeper {
     /// New parts that are written and not yet in place.
     job: Option<Job>,
     dying: DyingFiles,
+    trainer: Trainer,
+    /// See [`State::untested_from`].
+    untested_from: u32,
 }
 
 /// Which work a step may postpone.
@@ -74,12 +84,19 @@ pub(crate) struct Schedule {
     pub(crate) now: Option<Instant>,
     /// If false, only files without live records are reclaimed.
     pub(crate) may_rewrite: bool,
+    /// Whether commits have paused.
+    pub(crate) is_idle: bool,
 }
 
 impl Schedule {
     pub(crate) const AT_ONCE: Self = Self {
         now: None,
         may_rewrite: true,
+        is_idle: false,
+    };
+    pub(crate) const IDLE: Self = Self {
+        is_idle: true,
+        ..Self::AT_ONCE
     };
 }
 
@@ -104,6 +121,8 @@ impl Keeper {
             idle_dead: 0,
             job: None,
             dying: DyingFiles::default(),
+            trainer: Trainer::default(),
+            untested_from: state.untested_from,
         }
     }
 
@@ -118,6 +137,18 @@ impl Keeper {
         Ok(compacted? || recorded?)
     }
 
+    /// Whether a step would do anything, now or once the store is idle.
+    pub(crate) fn has_work(&mut self, store: &Store) -> bool {
+        let has_closed_log = store.writer.lock().closed.is_some();
+        has_closed_log
+            || self.manifest.is_stale()
+            || !self.forgotten.is_empty()
+            || self.job.is_some()
+            || self.pick(store, Schedule::AT_ONCE).is_some()
+            || pick::log_is_wasteful(store)
+            || self.has_idle_work(store)
+    }
+
     /// When postponed work may be due, even without a commit.
     pub(crate) fn next_due(&self) -> Option<Instant> {
         self.dying.next_change()
@@ -129,12 +160,12 @@ impl Keeper {
             return Ok(true);
         }
         let Some((old, is_merge)) = self.pick(store, schedule) else {
-            if !schedule.may_rewrite || !pick::log_is_wasteful(store) {
-                return Ok(false);
+            if schedule.may_rewrite && pick::log_is_wasteful(store) {
+                return self.record_newest(store).map(|()| true);
             }
-            return self.record_newest(store).map(|()| true);
+            return Ok(schedule.may_rewrite && schedule.is_idle && self.work_while_idle(store)?);
         };
-        self.job = Some(match Self::rewrite(store, old) {
+        self.job = Some(match self.rewrite(store, old) {
             Err(error) if is_disk_full(&error) => self.rewrite_cheapest(store)?.ok_or(error)?,
             job => Job { is_merge, ..job? },
         });
@@ -142,13 +173,12 @@ impl Keeper {
     }
 
     /// Rewrites one file on a full disk, using the reserve. `None` if no file would shrink.
-    fn rewrite_cheapest(&self, store: &Store) -> Result<Option<Job>> {
-        let rewrite = |old: pick::Picked| {
-            store
-                .reserve
-                .spend(|| Purpose::Rewrite, || Self::rewrite(store, old.clone()))
+    fn rewrite_cheapest(&mut self, store: &Store) -> Result<Option<Job>> {
+        let Some(old) = self.pick_cheapest(store) else {
+            return Ok(None);
         };
-        self.pick_cheapest(store).map(rewrite).transpose()
+        let rewrite = || self.rewrite(store, old.clone());
+        store.reserve.spend(|| Purpose::Rewrite, rewrite).map(Some)
     }
 
     /// The structure of the store as the manifest shall say it.
@@ -158,6 +188,7 @@ impl Keeper {
             next_file: store.next_file.load(Ordering::Relaxed),
             next_bucket: self.next_bucket,
             clean_end,
+            untested_from: self.untested_from,
             files: self.files.values().copied().collect(),
             buckets: bucket_states(&self.base),
         }
@@ -171,24 +202,6 @@ impl Keeper {
         store.reserve.spend(|| Purpose::Metadata, write)?;
         store.count_bytes(len, self.manifest.len());
         Ok(())
-    }
-
-    /// Says in the manifest how far the newest log is whole.
-    pub(crate) fn note_clean_end(&mut self, store: &Store) -> Result<()> {
-        let end = {
-            let writer = store.writer.lock();
-            let Some(log) = writer.log.as_ref().filter(|_| writer.failure.is_none()) else {
-                return Ok(());
-            };
-            CleanEnd {
-                end: log.end,
-                log: log.number(),
-                commits: log.commits,
-            }
-        };
-        let written = defer_shortage(self.write_manifest(store, end))?;
-        store.refill_reserve();
-        written
     }
 
     /// Records the newest commit: a new log begins if this one has commits.
@@ -225,6 +238,8 @@ impl Keeper {
                 return Err(error);
             }
         };
+        let sealed: Vec<u64> = logs.iter().map(Appender::number).collect();
+        unload_indexes(&mut buckets, &sealed);
         for log in logs {
             debug_assert!(log.is_sealed && log.number() < closed.replay_from);
             let (number, len) = (log.number(), log.len);
@@ -232,6 +247,7 @@ impl Keeper {
                 number,
                 len,
                 is_log: true,
+                dictionary_span: 0,
             }]);
         }
         if let Some(flushed) = &flushed {
@@ -245,9 +261,14 @@ impl Keeper {
 
         let mut writer = store.writer.lock();
         let mut newest = store.newest().buckets.clone();
-        if let Some((before, new)) = &written {
-            let others = writer.closed.as_mut().map(|closed| &mut closed.buckets);
-            for version in std::iter::once(&mut newest).chain(others) {
+        let others = writer.closed.as_mut().map(|closed| &mut closed.buckets);
+        for version in std::iter::once(&mut newest).chain(others) {
+            for (_, recorded) in self.base.iter() {
+                if let Some(content) = version.with_id_mut(recorded.id) {
+                    content.growing.share_parts(&recorded.growing, &sealed);
+                }
+            }
+            if let Some((before, new)) = &written {
                 for (at, (_, before)) in before.iter().enumerate() {
                     if let Some(content) = version.with_id_mut(before.id) {
                         move_out(content, before, new.slots(at))?;
@@ -295,7 +316,7 @@ impl Keeper {
 
     /// Writes what is in memory into sorted files, and puts it there in `buckets`.
     fn write_memory(store: &Store, buckets: &mut Buckets) -> Result<sorted::Written> {
-        let mut sorter = Sorter::new(store, 0);
+        let mut sorter = Sorter::new(store, Codec::Plain);
         for (at, (_, content)) in buckets.iter().enumerate() {
             let in_memory = Content {
                 memory: content.memory.clone(),
@@ -313,8 +334,12 @@ impl Keeper {
     }
 
     /// Writes the living pairs of some parts anew. Each item of `old` is a bucket and runs whose pairs become one.
-    fn rewrite(store: &Store, old: Vec<(u32, Vec<Run>)>) -> Result<Job> {
-        let mut sorter = Sorter::new(store, store.options.compression);
+    fn rewrite(&mut self, store: &Store, old: Picked) -> Result<Job> {
+        let codec = self.trainer.choose(store, &old, MAX_REWRITE_PERCENT)?;
+        Self::write_job(store, old, Sorter::new(store, codec))
+    }
+
+    fn write_job(store: &Store, old: Picked, mut sorter: Sorter<'_>) -> Result<Job> {
         let mut replacements = Vec::new();
         for (tag, (bucket, runs)) in old.into_iter().enumerate() {
             sorter.begin(tag, bucket)?;
@@ -369,7 +394,7 @@ impl Keeper {
     /// Bytes of closed files that hold no living pair of the recorded state.
     fn dead_bytes(&self) -> u64 {
         let live: u64 = self.base.iter().map(|(_, c)| c.live_stored_bytes()).sum();
-        let len: u64 = self.files.values().map(|file| file.len).sum();
+        let len: u64 = self.files.values().map(FileState::data_len).sum();
         len.saturating_sub(live)
     }
 
@@ -442,13 +467,20 @@ fn copy(content: &Content, sorter: &mut Sorter<'_>) -> Result<()> {
     outcome
 }
 
+/// Drops the indexes that commits have built for logs that are now sealed.
+fn unload_indexes(buckets: &mut Buckets, sealed: &[u64]) {
+    for content in buckets.iter_mut() {
+        for slot in content.growing.closed_mut() {
+            if sealed.contains(&slot.part.file.number) {
+                slot.part = Arc::new(slot.part.unloaded());
+            }
+        }
+    }
+}
+
 /// Puts the index behind the commits of a closed log and cuts off what was reserved.
 fn seal(store: &Store, buckets: &Buckets, log: &mut Appender) -> Result<()> {
-    let place = Place {
-        file: log.number(),
-        offset: log.end,
-    };
-    let mut blocks = Blocks::new(Vec::new(), place, 0);
+    let mut blocks = Blocks::new(Vec::new(), log.data.place(log.end), 0);
     let mut extents = Vec::new();
     for (_, content) in buckets.iter() {
         let ours = |slot: &&crate::content::run::Slot| slot.part.file.number == log.number();

@@ -8,7 +8,7 @@
 //! stands behind the place where reading ends, that place is damaged, and nothing is cut off.
 use std::sync::Arc;
 
-use varve_backend::{Error, Result, Stamp};
+use varve_backend::{Error, ErrorKind, Result, Stamp};
 use varve_vfs::File;
 
 use crate::file::{Buf, DataFile};
@@ -18,8 +18,29 @@ use crate::format::wire::{Reader, put_counted, put_u32, put_u64};
 #[cfg(test)]
 mod tests;
 
-/// What this version of the format is called.
-pub(crate) const FORMAT: u32 = 1;
+/// The format version of a file.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Format {
+    #[default]
+    V1 = 1,
+    /// A sorted file with a dictionary, or a manifest that lists one.
+    V2 = 2,
+}
+
+impl Format {
+    /// The version in the verified header of `file`. A later one is not corruption, so that nothing tries to repair it.
+    pub(crate) fn of(file: &DataFile, header: &Header) -> Result<Self> {
+        match header.count {
+            0 => Err(file.corrupt(0, "format version", "1 or 2", 0)),
+            1 => Ok(Self::V1),
+            2 => Ok(Self::V2),
+            _ => {
+                let what = "LSM format versions above 2; use a newer release";
+                Err(ErrorKind::Unsupported { what }.into())
+            }
+        }
+    }
+}
 
 /// Bytes looked at together behind the end.
 const WINDOW: usize = 1 << 20;
@@ -27,6 +48,7 @@ const WINDOW: usize = 1 << 20;
 /// The first block of a file.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Head {
+    pub(crate) format: Format,
     /// Number of the log before this one; 0 if there is none.
     pub(crate) previous: u64,
     /// How many commits that one has.
@@ -45,7 +67,7 @@ impl Head {
 
     /// Begins a file with it.
     pub(crate) fn begin(self, blocks: &mut Blocks) {
-        blocks.begin(Kind::Head, 0, FORMAT);
+        blocks.begin(Kind::Head, 0, self.format as u32);
         put_u64(blocks.body(), self.previous);
         put_u32(blocks.body(), self.previous_commits);
         if let Some(stamp) = self.stamp {
@@ -53,9 +75,10 @@ impl Head {
         }
     }
 
-    pub(crate) fn decode(body: &[u8]) -> Option<Self> {
+    pub(crate) fn decode(format: Format, body: &[u8]) -> Option<Self> {
         let mut body = Reader::new(body);
         Some(Self {
+            format,
             previous: body.u64()?,
             previous_commits: body.u32()?,
             stamp: body.counted().and_then(Stamp::new),
@@ -117,7 +140,10 @@ impl ZeroTail {
             let len = usize::try_from(start).map_or(STEP, |left| left.min(STEP));
             start -= len as u64;
             let bytes = unmapped.read(start, len)?;
-            if let Some(last) = bytes.iter().rposition(|byte| *byte != 0) {
+            // The fold has no early exit, so it uses vector instructions.
+            if bytes.iter().fold(0, |any, byte| any | byte) != 0
+                && let Some(last) = bytes.iter().rposition(|byte| *byte != 0)
+            {
                 start += last as u64 + 1;
                 break;
             }
@@ -171,11 +197,8 @@ impl<'a> Log<'a> {
             log.refuse_later(0)?;
             return Ok(None);
         };
-        let head = match (record.header.kind, record.header.count) {
-            (Kind::Head, FORMAT) => Head::decode(record.body()),
-            (Kind::Head, other) => {
-                return Err(file.corrupt(0, "format version", FORMAT, other));
-            }
+        let head = match record.header.kind {
+            Kind::Head => Head::decode(Format::of(file, &record.header)?, record.body()),
             _ => None,
         };
         let Some(head) = head else {

@@ -10,8 +10,8 @@
 //!
 //! # Failure model
 //! An edit counts once it is whole; each one is durable before anything relies on it. When the file has become much
-//! longer than it need be, a new one takes its place by a rename, and so it does whenever the store is opened: what
-//! a failed sync left in memory only is then written again. After a failed write the file is stale: it holds the
+//! longer than it need be, a new one takes its place by a rename, and so it does when the store is opened after a crash: what
+//! a failed sync left in memory only is then written again. After a clean shutdown, that waits until the next edit. After a failed write the file is stale: it holds the
 //! previous edit or the new one, so the files of both must stay until the next write has replaced it.
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -23,12 +23,12 @@ use varve_vfs::{DynFs, File, OpenOptions, durable};
 
 use crate::content::dead::{CHUNK_WORDS, Chunk, Dead};
 use crate::content::memory::Change;
-use crate::content::run::Run;
+use crate::content::run::{Run, Slot};
 use crate::file::{DataFile, corrupt};
 use crate::format::block::{Blocks, Kind, Place};
 use crate::format::pairs::{self, Pairs};
 use crate::format::wire::{Reader, put_u32, put_u64};
-use crate::log::{Head, Log, Record};
+use crate::log::{Format, Head, Log, Record};
 use crate::version::Buckets;
 
 mod record;
@@ -39,7 +39,7 @@ pub(crate) use record::{BucketState, CleanEnd, FileState, MOST_BUCKETS, PartStat
 pub(crate) const NAME: &str = "manifest";
 
 /// A file that is longer than twice what it need be, and this or a segment, is replaced.
-const SLACK_BYTES: u64 = 1 << 20;
+const SLACK_BYTES: u64 = 64 << 10;
 
 /// Pairs of one block of what is in memory, in bytes.
 const BLOCK_BYTES: usize = 16 << 10;
@@ -53,12 +53,25 @@ pub(crate) struct Manifest {
     path: PathBuf,
     /// `None` if the file is stale.
     file: Option<Box<dyn File>>,
+    layout: Layout,
+    /// Whether the last edit and the file's name are known to be durable.
+    is_synced: bool,
+    /// The fields of the last edit that change without a change to the files.
+    notes: (CleanEnd, u32),
+    /// Marks of dead pairs that are in the file.
+    dead: BTreeMap<PartId, Dead>,
+}
+
+/// What appending to the file requires.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Layout {
+    format: Format,
     end: u64,
+    /// Where the last edit begins.
+    last: u64,
     edits: u32,
     /// Length when it was written anew.
     whole_bytes: u64,
-    /// Marks of dead pairs that are in the file.
-    dead: BTreeMap<PartId, Dead>,
 }
 
 /// What was read.
@@ -67,17 +80,55 @@ pub(crate) struct Loaded {
     pub(crate) state: State,
     pub(crate) dead: BTreeMap<PartId, BTreeMap<u32, Chunk>>,
     pub(crate) memory: BTreeMap<u32, Vec<Change>>,
+    /// `None` if anything follows the last edit.
+    pub(crate) layout: Option<Layout>,
+}
+
+/// Releases that cannot read dictionaries reject the store by its manifest, before they change anything.
+fn format_for(state: &State) -> Format {
+    if state.has_dictionaries() {
+        Format::V2
+    } else {
+        Format::V1
+    }
 }
 
 impl Manifest {
     /// Puts a new file in the place of what is there.
     pub(crate) fn create(fs: &DynFs, dir: &Path, state: &State, buckets: &Buckets) -> Result<Self> {
         let path = dir.join(NAME);
-        let mut bytes = Head::default().encode(0);
-        let (edit, dead) = edit(bytes.len() as u64, 1, state, buckets, &BTreeMap::new());
-        bytes.extend_from_slice(&edit);
+        let head = Head {
+            format: format_for(state),
+            ..Head::default()
+        };
+        let mut bytes = head.encode(0);
+        let last = bytes.len() as u64;
+        bytes.extend_from_slice(&edit(last, 1, state, buckets, &BTreeMap::new()));
         durable::write_file(&**fs, &path, &bytes, 0o600)
             .map_err(|e| Error::io("write", &path, e))?;
+        let layout = Layout {
+            format: head.format,
+            end: bytes.len() as u64,
+            last,
+            edits: 1,
+            whole_bytes: bytes.len() as u64,
+        };
+        let manifest = Self::resume(fs, dir, layout, state, buckets)?;
+        Ok(Self {
+            is_synced: true,
+            ..manifest
+        })
+    }
+
+    /// Continues the existing file, which holds `state` and `buckets`. Writes nothing.
+    pub(crate) fn resume(
+        fs: &DynFs,
+        dir: &Path,
+        layout: Layout,
+        state: &State,
+        buckets: &Buckets,
+    ) -> Result<Self> {
+        let path = dir.join(NAME);
         let file = fs
             .open(&path, OpenOptions::read_write())
             .map_err(|e| Error::io("open", &path, e))?;
@@ -85,10 +136,10 @@ impl Manifest {
             fs: Arc::clone(fs),
             path,
             file: Some(file),
-            end: bytes.len() as u64,
-            edits: 1,
-            whole_bytes: bytes.len() as u64,
-            dead,
+            layout,
+            is_synced: false,
+            notes: (state.clean_end, state.untested_from),
+            dead: marks(buckets),
         })
     }
 
@@ -107,17 +158,25 @@ impl Manifest {
             .map_err(io("sync the parent directory of"))?;
         Ok(Self {
             fs: Arc::clone(fs),
-            end: file.len().map_err(io("stat"))?,
+            layout: Layout {
+                end: file.len().map_err(io("stat"))?,
+                ..Layout::default()
+            },
             path,
             file: None,
-            edits: 0,
-            whole_bytes: 0,
+            is_synced: true,
+            notes: Default::default(),
             dead: BTreeMap::new(),
         })
     }
 
     pub(crate) const fn is_stale(&self) -> bool {
         self.file.is_none()
+    }
+
+    /// Whether the last edit has these fields.
+    pub(crate) fn has_notes(&self, clean_end: CleanEnd, untested_from: u32) -> bool {
+        !self.is_stale() && self.notes == (clean_end, untested_from)
     }
 
     /// Makes the next write replace the file.
@@ -127,7 +186,7 @@ impl Manifest {
 
     /// Bytes of the file.
     pub(crate) fn len(&self) -> u64 {
-        self.end
+        self.layout.end
     }
 
     /// Makes this the structure of a store with segments of this size. After an error it is unknown which one is.
@@ -137,29 +196,65 @@ impl Manifest {
         buckets: &Buckets,
         segment_bytes: u64,
     ) -> Result<()> {
-        let is_short = self.end <= 2 * self.whole_bytes + SLACK_BYTES.min(segment_bytes);
-        let Some(file) = self.file.take().filter(|_| is_short) else {
+        let layout = self.layout;
+        let is_short = layout.end <= 2 * layout.whole_bytes + SLACK_BYTES.min(segment_bytes);
+        let can_append = is_short && layout.format == format_for(state);
+        let Some(file) = self.file.take().filter(|_| can_append) else {
             let dir = varve_vfs::parent_dir(&self.path);
             *self = Self::create(&self.fs, &dir, state, buckets)?;
             return Ok(());
         };
-        let (bytes, dead) = edit(self.end, self.edits + 1, state, buckets, &self.dead);
-        let io = |op| move |e| (op, e);
-        file.write_all_at(&bytes, self.end)
-            .map_err(io("write"))
-            .and_then(|()| file.sync_data().map_err(io("sync")))
-            .map_err(|(op, e)| Error::io(op, &self.path, e))?;
+        if !self.is_synced {
+            self.sync_again(&*file)?;
+            self.is_synced = true;
+        }
+        let bytes = edit(layout.end, layout.edits + 1, state, buckets, &self.dead);
+        self.write_durably(&*file, &bytes, layout.end)?;
         self.file = Some(file);
-        self.end += bytes.len() as u64;
-        self.edits += 1;
-        self.dead = dead;
+        self.layout = Layout {
+            end: layout.end + bytes.len() as u64,
+            last: layout.end,
+            edits: layout.edits + 1,
+            ..layout
+        };
+        self.notes = (state.clean_end, state.untested_from);
+        self.dead = marks(buckets);
         Ok(())
     }
+
+    fn write_durably(&self, file: &dyn File, bytes: &[u8], offset: u64) -> Result<()> {
+        let io = |op| move |e| Error::io(op, &self.path, e);
+        file.write_all_at(bytes, offset).map_err(io("write"))?;
+        file.sync_data().map_err(io("sync"))
+    }
+
+    /// Repeats the last step of the previous process, whose sync may have failed: the rename, or the appended edit.
+    fn sync_again(&self, file: &dyn File) -> Result<()> {
+        let Layout { last, end, .. } = self.layout;
+        let io = |op| move |e| Error::io(op, &self.path, e);
+        if self.layout.edits == 1 {
+            let synced = self.fs.sync_dir(&varve_vfs::parent_dir(&self.path));
+            return synced.map_err(io("sync the parent directory of"));
+        }
+        let mut bytes = vec![0; usize::try_from(end - last).unwrap_or(usize::MAX)];
+        file.read_exact_at(&mut bytes, last).map_err(io("read"))?;
+        self.write_durably(file, &bytes, last)
+    }
+}
+
+/// The parts in sealed files that have dead pairs.
+fn marks(buckets: &Buckets) -> BTreeMap<PartId, Dead> {
+    let runs = buckets.iter().flat_map(|(_, content)| content.runs());
+    let slots = runs.flat_map(Run::slots).filter(|slot| slot.dead.count > 0);
+    let id = |slot: &Slot| Some((slot.part.file.number, slot.part.extent()?.offset));
+    slots
+        .filter_map(|slot| Some((id(slot)?, slot.dead.clone())))
+        .collect()
 }
 
 /// The structure of buckets whose parts all lie in closed files.
 pub(crate) fn bucket_states(buckets: &Buckets) -> Vec<BucketState> {
-    let part = |slot: &crate::content::run::Slot| {
+    let part = |slot: &Slot| {
         Some(PartState {
             file: slot.part.file.number,
             extent: slot.part.extent()?,
@@ -182,27 +277,22 @@ pub(crate) fn bucket_states(buckets: &Buckets) -> Vec<BucketState> {
     all.collect()
 }
 
-/// An edit that will stand at `offset`, and the marks that are in the file with it.
+/// An edit that will stand at `offset`, in a file that has the `known` marks.
 fn edit(
     offset: u64,
     number: u32,
     state: &State,
     buckets: &Buckets,
     known: &BTreeMap<PartId, Dead>,
-) -> (Vec<u8>, BTreeMap<PartId, Dead>) {
+) -> Vec<u8> {
     let mut blocks = Blocks::new(Vec::new(), Place { file: 0, offset }, number);
-    blocks.begin(Kind::State, 0, 1);
+    blocks.begin(Kind::State, 0, state.untested_from);
     state.encode(blocks.body());
-    let (mut all, none) = (BTreeMap::new(), Dead::default());
-    let runs = buckets.iter().flat_map(|(_, content)| content.runs());
-    for slot in runs.flat_map(Run::slots).filter(|slot| slot.dead.count > 0) {
-        let Some(extent) = slot.part.extent() else {
-            continue;
-        };
-        let id = (slot.part.file.number, extent.offset);
+    let none = Dead::default();
+    for (id, dead) in marks(buckets) {
         let before = known.get(&id).unwrap_or(&none);
         let mut count = 0;
-        for (chunk, words) in slot.dead.changed(before) {
+        for (chunk, words) in dead.changed(before) {
             if count == 0 {
                 blocks.begin(Kind::Dead, 0, 0);
                 put_u64(blocks.body(), id.0);
@@ -215,12 +305,11 @@ fn edit(
             }
             blocks.set_count(count);
         }
-        all.insert(id, slot.dead.clone());
     }
     for (_, content) in buckets.iter() {
         put_memory(&mut blocks, content);
     }
-    (blocks.finish(), all)
+    blocks.finish()
 }
 
 fn put_memory(blocks: &mut Blocks, content: &crate::content::Content) {
@@ -251,11 +340,12 @@ impl Loaded {
         };
         let len = file.len().map_err(|e| Error::io("stat", &path, e))?;
         let file = DataFile::new(0, path, &file, len, None)?;
-        let Some((mut log, _)) = Log::open(&file)? else {
+        let Some((mut log, head)) = Log::open(&file)? else {
             return Err(file.corrupt(0, "first block", "a file header", "none"));
         };
-        let mut loaded = Self::default();
+        let (mut loaded, mut whole_bytes) = (Self::default(), None);
         while let Some(records) = log.next()? {
+            whole_bytes.get_or_insert(log.end);
             loaded.memory.clear();
             for record in records {
                 loaded.take(&record).ok_or_else(|| {
@@ -263,17 +353,25 @@ impl Loaded {
                 })?;
             }
         }
-        if log.commits == 0 {
-            return Err(log.damage());
-        }
+        let whole_bytes = whole_bytes.ok_or_else(|| log.damage())?;
         log.check_tail()?;
+        loaded.layout = (log.end == len).then_some(Layout {
+            format: head.format,
+            end: log.end,
+            last: log.last,
+            edits: log.commits,
+            whole_bytes,
+        });
         Ok(Some(loaded))
     }
 
     pub(crate) fn take(&mut self, record: &Record<'_>) -> Option<()> {
         let header = &record.header;
         match header.kind {
-            Kind::State => self.state = State::decode(record.body())?,
+            Kind::State => {
+                self.state = State::decode(record.body())?;
+                self.state.untested_from = header.count;
+            }
             Kind::Dead => {
                 let mut body = Reader::new(record.body());
                 let id = (body.u64()?, body.u64()?);

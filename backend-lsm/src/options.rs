@@ -23,7 +23,7 @@ const MIN_SEGMENT_BYTES: u64 = 4096;
 #[derive(Clone, Debug)]
 pub struct LsmOptions {
     /// The target size of a segment file. A larger commit gets a segment of its size. Space is
-    /// reclaimed one segment at a time, and opening reads at most about two segments.
+    /// reclaimed one segment at a time, and opening after a crash reads one or two.
     pub segment_bytes: u64,
     /// The memtable size limit. The memtable holds overwrites and out-of-order keys, and is flushed
     /// to sorted files when full. Memory use can double during a flush.
@@ -39,7 +39,7 @@ pub struct LsmOptions {
     /// The rate limit for rewriting live data in the background, or `None` for no limit. The limit rises as dead data
     /// exceeds `dead_percent`, and no longer applies halfway from there to 100%.
     pub rewrite_bytes_per_second: Option<u64>,
-    /// Flush and compact on a background thread. Otherwise, each commit runs the pending work in a
+    /// Flush and compact on a background thread, which starts when there is work. Otherwise, each commit runs the pending work in a
     /// deterministic order, for simulations.
     pub background: bool,
     /// Read through memory maps. If disabled, or on a simulated file system, reads use `pread`.

@@ -4,7 +4,7 @@
 //! thread tracks its recent reads as streams. A stream that advances and waits for the disk gets a growing window.
 //! Streams belong to threads and not to cursors, because exports, iterators and compactions read a file through many
 //! short scans or lookups. Reads of cached data make no system call.
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::ops::Range;
 
 use varve_vfs::Map;
@@ -12,7 +12,7 @@ use varve_vfs::Map;
 #[cfg(test)]
 mod tests;
 
-pub(crate) const PAGE_BYTES: usize = 4 << 10;
+const PAGE_BYTES: usize = 4 << 10;
 const MAX_WINDOW_BYTES: usize = 4 << 20;
 /// A stream may reread this much without changing its direction.
 const TRAIL_BYTES: usize = 64 << 10;
@@ -20,6 +20,8 @@ const TRAIL_BYTES: usize = 64 << 10;
 const STREAM_PROBE_BYTES: usize = 16 << 10;
 /// How often a single long read does.
 const READ_PROBE_BYTES: usize = 128 << 10;
+/// After a read has waited for the disk, this many more are expected to.
+const COLD_READS: u8 = 4;
 /// A scan needs one stream for each run of its bucket.
 const STREAMS: usize = 16;
 
@@ -181,16 +183,32 @@ pub(crate) fn follow(map: &Map, read: Range<usize>, pattern: Pattern) {
     }
 }
 
-/// Requests a cold range of the file at once, instead of one page per fault.
+pub(crate) const fn spans_pages(offset: u64, len: usize) -> bool {
+    (offset % PAGE_BYTES as u64).saturating_add(len as u64) > PAGE_BYTES as u64
+}
+
+/// Requests a cold range of several pages at once, instead of one page per fault. After a cold read, it does not first
+/// wait for one of the pages to find out.
 pub(crate) fn load(pages: &impl Pages, read: Range<usize>) {
-    // The first and last pages may be cached on behalf of a neighbor.
-    let inner = (read.start + 1).next_multiple_of(PAGE_BYTES)
-        ..read.end.saturating_sub(1) / PAGE_BYTES * PAGE_BYTES;
-    if !inner.is_empty()
-        && inner
-            .step_by(READ_PROBE_BYTES)
-            .any(|at| pages.waits_for_disk(at))
-    {
+    thread_local! {
+        /// What is left of [`COLD_READS`].
+        static EXPECTED: Cell<u8> = const { Cell::new(0) };
+    }
+    let expected = EXPECTED.get();
+    if expected > 0 {
+        pages.will_need(read.clone());
+    }
+    // The first page is the likeliest to be cached on behalf of a neighbor.
+    let rest = (read.start + 1).next_multiple_of(PAGE_BYTES)..read.end;
+    let is_cold = rest
+        .step_by(READ_PROBE_BYTES)
+        .any(|at| pages.waits_for_disk(at));
+    if is_cold && expected == 0 {
         pages.will_need(read);
     }
+    EXPECTED.set(if is_cold {
+        COLD_READS
+    } else {
+        expected.saturating_sub(1)
+    });
 }

@@ -8,6 +8,9 @@ use parking_lot::Mutex;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::File;
 
+/// The file whose lock is the store's.
+pub(crate) const LOCK: &str = "lock";
+
 const PAGE_BYTES: u64 = 4 << 10;
 /// A store of less than twice this size has no reserve.
 const MIN_BYTES: u64 = 16 << 10;

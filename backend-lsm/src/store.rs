@@ -27,6 +27,8 @@ pub(crate) struct Store {
     pub(crate) fs: DynFs,
     pub(crate) dir: PathBuf,
     pub(crate) options: LsmOptions,
+    /// Whether rewrites may use format 2.
+    pub(crate) writes_dictionaries: bool,
     pub(crate) cache: Arc<Caches>,
     /// Also holds the lock that keeps other processes out.
     pub(crate) reserve: Reserve,
@@ -35,8 +37,8 @@ pub(crate) struct Store {
     /// Bytes of all files that have a name.
     pub(crate) file_bytes: AtomicU64,
     pub(crate) next_file: AtomicU64,
-    /// Somebody waits for the keeper: it shall not pause.
-    pub(crate) hurry: AtomicBool,
+    /// The number of callers that wait for the keeper, which does not pause meanwhile.
+    pub(crate) hurry: AtomicU64,
     /// The engine is being dropped: what takes long is given up.
     pub(crate) ending: AtomicBool,
     pub(crate) writer: Mutex<Writer>,
@@ -128,6 +130,11 @@ impl Store {
         let total = self.file_bytes.load(Ordering::Relaxed);
         let dead = total.saturating_sub(self.newest().live_bytes());
         u8::try_from(dead.saturating_mul(100) / total.max(1)).unwrap_or(100)
+    }
+
+    /// Whether a caller waits for the keeper, or the engine is being dropped.
+    pub(crate) fn is_keeper_awaited(&self) -> bool {
+        self.hurry.load(Ordering::Relaxed) > 0 || self.ending.load(Ordering::Relaxed)
     }
 
     pub(crate) fn refill_reserve(&self) {

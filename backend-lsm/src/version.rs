@@ -7,6 +7,7 @@ use bytes::Bytes;
 use varve_backend::Stamp;
 
 use crate::content::Content;
+use crate::content::run::{Run, Slot};
 
 /// Buckets by name, and the stamp of their commit.
 #[derive(Clone, Debug, Default)]
@@ -88,6 +89,15 @@ impl Version {
             buckets,
             live_bytes: OnceLock::new(),
         }
+    }
+
+    /// At least the live bytes of any log, which has one part per bucket. The reserve provides for sorted files.
+    pub(crate) fn largest_file_bytes(&self) -> u64 {
+        let largest = |content: &Content| {
+            let slots = content.runs().flat_map(Run::slots);
+            slots.map(Slot::live_stored_bytes).max()
+        };
+        self.buckets.iter().filter_map(|(_, c)| largest(c)).sum()
     }
 
     /// Bytes that hold living pairs, counted when somebody asks first.

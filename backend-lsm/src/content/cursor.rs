@@ -6,6 +6,7 @@ use varve_backend::{Direction, KeyRange, Result};
 
 use crate::content::part::Block;
 use crate::content::run::{Run, Slot};
+use crate::format::block::Encoding;
 use crate::format::pairs::Pair;
 
 #[derive(Debug)]
@@ -21,6 +22,8 @@ pub(crate) struct Cursor<'a> {
     at_end: bool,
     /// The body of the current block, once somebody wanted to keep a pair of it.
     kept: Option<Bytes>,
+    /// The latest decompressed value.
+    buffer: Vec<u8>,
 }
 
 impl<'a> Cursor<'a> {
@@ -36,6 +39,7 @@ impl<'a> Cursor<'a> {
             pair: 0,
             at_end: run.is_empty(),
             kept: None,
+            buffer: Vec::new(),
         };
         if !cursor.at_end {
             match (direction, &range.end) {
@@ -52,8 +56,8 @@ impl<'a> Cursor<'a> {
         self.run.slot(self.slot)
     }
 
-    /// The pair it stands at, `None` behind the last.
-    pub(crate) fn current(&self) -> Result<Option<Pair<'_>>> {
+    /// The pair it stands at, with the value as it is stored. `None` behind the last.
+    fn stored(&self) -> Result<Option<Pair<'_>>> {
         let Some(block) = self.blocks.get(self.block).filter(|_| !self.at_end) else {
             return Ok(None);
         };
@@ -61,6 +65,22 @@ impl<'a> Cursor<'a> {
             Some(pair) => Ok(Some(pair)),
             None => Err(self.malformed(block)),
         }
+    }
+
+    pub(crate) fn key(&self) -> Result<Option<&[u8]>> {
+        Ok(self.stored()?.map(|pair| pair.key))
+    }
+
+    /// The current key and value.
+    pub(crate) fn pair(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+        let block = self.blocks.get(self.block).filter(|_| !self.at_end);
+        let (Some(slot), Some(block)) = (self.slot(), block) else {
+            return Ok(None);
+        };
+        let pair = block.pairs().and_then(|pairs| pairs.get(self.pair));
+        let pair = pair.ok_or_else(|| slot.part.malformed(block))?;
+        let value = slot.part.value(block, &pair, &mut self.buffer)?;
+        Ok(Some((pair.key, value)))
     }
 
     fn malformed(&self, block: &Block<'_>) -> varve_backend::Error {
@@ -72,7 +92,14 @@ impl<'a> Cursor<'a> {
 
     /// The current pair for as long as somebody wants it.
     pub(crate) fn keep(&mut self) -> Result<Option<(Bytes, Bytes)>> {
-        let Some(pair) = self.current()? else {
+        let block = self.blocks.get(self.block);
+        if block.is_some_and(|block| block.encoding == Encoding::Values) {
+            return Ok(self.pair()?.map(|(key, value)| {
+                let mut value = Bytes::from([key, value].concat());
+                (value.split_to(key.len()), value)
+            }));
+        }
+        let Some(pair) = self.stored()? else {
             return Ok(None);
         };
         let (value, key_len) = (pair.at, pair.key.len());

@@ -12,39 +12,23 @@
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use varve_backend::Result;
+use varve_backend::{Error, Result};
 
 use crate::content::caches::Caches;
+use crate::content::index::{Extent, Finder, Index};
 use crate::content::key_filter::KeyFilter;
 use crate::content::row_cache::RowCache;
 use crate::file::{Buf, DataFile};
-use crate::format::block::{ALIGN, HEADER_LEN, Header, Kind, Place, verify};
+use crate::format::block::{Encoding, HEADER_LEN, Header, Kind, Place};
 use crate::format::cells::{Cells, Spot};
 use crate::format::pairs::{Pair, Pairs};
+use crate::format::values::{Dictionary, Stored};
 use crate::read_ahead::Pattern;
 
 mod lookup;
 mod search;
 
 pub(crate) use lookup::{Access, Hit, Probe};
-
-/// Cells that were added lately stand apart until there are so many: a commit copies these only.
-const RECENT_CELLS: usize = 512;
-
-/// Where the index of a part lies in its file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Extent {
-    pub(crate) offset: u64,
-    pub(crate) len: u32,
-}
-
-#[derive(Clone, Debug, Default)]
-struct Index {
-    old: Arc<Cells>,
-    recent: Arc<Cells>,
-    /// The first key of `recent`; empty if there are none.
-    recent_from: Bytes,
-}
 
 #[derive(Clone, Debug)]
 pub(crate) struct Part {
@@ -60,6 +44,7 @@ pub(crate) struct Part {
     pub(crate) stored_bytes: u64,
     index: OnceLock<Index>,
     extent: OnceLock<Extent>,
+    dictionary: OnceLock<Arc<Dictionary>>,
     rows: Arc<RowCache>,
     /// Earlier versions of a part share it, because they have a subset of its keys.
     filter: Arc<KeyFilter>,
@@ -97,7 +82,7 @@ pub(crate) struct Block<'a> {
     pub(crate) ordinal: u32,
     /// Where it begins in the file.
     pub(crate) offset: u64,
-    is_packed: bool,
+    pub(crate) encoding: Encoding,
 }
 
 impl Part {
@@ -127,6 +112,7 @@ impl Part {
             stored_bytes: summary.stored_bytes,
             index: OnceLock::new(),
             extent: extent.map_or_else(OnceLock::new, OnceLock::from),
+            dictionary: OnceLock::new(),
             rows: RowCache::new(&cache.rows),
             filter: Arc::default(),
         }
@@ -151,14 +137,7 @@ impl Part {
         self.stored_bytes += u64::from(added.span);
         self.index.get_or_init(Index::default);
         if let Some(index) = self.index.get_mut() {
-            if index.recent.len() >= RECENT_CELLS {
-                Arc::make_mut(&mut index.old).append(&index.recent);
-                index.recent = Arc::default();
-            }
-            if index.recent.len() == 0 {
-                index.recent_from = Bytes::copy_from_slice(added.first);
-            }
-            Arc::make_mut(&mut index.recent).push(added.first, spot);
+            index.push(&self.first, added.first, added.last, spot);
         }
     }
 
@@ -177,71 +156,42 @@ impl Part {
         self.extent.get_or_init(|| extent);
     }
 
-    /// All cells in one, for writing them down.
-    pub(crate) fn cells(&self) -> Result<Cells> {
-        let index = self.index()?;
-        let mut all = Cells::clone(&index.old);
-        all.append(&index.recent);
-        Ok(all)
+    /// The same sealed part, with an index that is read from the file and counts toward the memory limit.
+    pub(crate) fn unloaded(&self) -> Self {
+        Self {
+            index: OnceLock::new(),
+            ..self.clone()
+        }
     }
 
-    fn index(&self) -> Result<&Index> {
-        if let Some(index) = self.index.get() {
-            return Ok(index);
+    /// All cells in one, for writing them down.
+    pub(crate) fn cells(&self) -> Result<Cells> {
+        self.index()?.all()
+    }
+
+    #[inline]
+    fn index(&self) -> Result<Finder<'_>> {
+        match self.index.get() {
+            Some(index) => Ok(index.finder()),
+            None => self.load_index().map(Index::finder),
         }
+    }
+
+    #[cold]
+    fn load_index(&self) -> Result<&Index> {
         let extent = self.extent().unwrap_or(Extent { offset: 0, len: 0 });
-        let wrong = |what, expected: &str, found: String| {
-            self.file.corrupt(extent.offset, what, expected, found)
-        };
-        let len = usize::try_from(extent.len).unwrap_or(usize::MAX);
-        let block = self.file.read(extent.offset, len)?;
-        let place = Place {
-            file: self.file.number,
-            offset: extent.offset,
-        };
-        verify(&block, place).map_err(|(found, expected)| {
-            wrong(
-                "index checksum",
-                &format!("{expected:#010x}"),
-                format!("{found:#010x}"),
-            )
-        })?;
-        let mut cells = Header::plausible(&block)
-            .filter(|h| h.kind == Kind::Index && h.bucket == self.bucket)
-            .and_then(|header| Cells::decode(&block[HEADER_LEN..], header.count))
-            .ok_or_else(|| wrong("index", "ascending cells of the bucket", "others".into()))?;
-        if let Some(tails) = self.read_tails(extent, cells.len()) {
-            cells.decode_tails(&tails);
-        }
-        let index = Index {
-            old: Arc::new(cells),
-            ..Index::default()
-        };
+        let index = Index::load(&self.file, &self.cache.rows, extent, self.bucket)?;
         Ok(self.index.get_or_init(|| index))
     }
 
-    /// The body of the block of tails after the index, if there is an intact one.
-    fn read_tails(&self, index: Extent, cells: usize) -> Option<Buf<'_>> {
-        let offset = (index.offset + u64::from(index.len)).next_multiple_of(ALIGN);
-        let (file, len) = (self.file.number, HEADER_LEN + cells * size_of::<u64>());
-        let place = Place { file, offset };
-        Header::read(&self.file.read(offset, HEADER_LEN).ok()?, place)
-            .filter(|h| h.kind == Kind::Index && h.bucket == self.bucket && h.block_len() == len)?;
-        let block = self.file.read(offset, len).ok()?;
-        verify(&block, place).ok()?;
-        Some(block.slice(HEADER_LEN..len))
-    }
-
     pub(crate) fn cell_count(&self) -> Result<usize> {
-        let index = self.index()?;
-        Ok(index.old.len() + index.recent.len())
+        Ok(self.index()?.len())
     }
 
     /// The blocks of a cell, checked.
     pub(crate) fn blocks<'a>(&'a self, cell: usize, into: &mut Vec<Block<'a>>) -> Result<()> {
         into.clear();
-        let index = self.index()?;
-        let Some(spot) = index.spot(cell) else {
+        let Some(spot) = self.index()?.spot(cell)? else {
             return Ok(());
         };
         let mut group = Group::new(self, spot, Pattern::Sequential)?;
@@ -251,13 +201,47 @@ impl Part {
         Ok(())
     }
 
+    /// The value of a pair in `block`. A compressed one is decompressed into `buffer`.
+    pub(crate) fn value<'b>(
+        &self,
+        block: &Block<'_>,
+        pair: &Pair<'b>,
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<&'b [u8]> {
+        match Stored::new(pair.value, block.encoding) {
+            Some(Stored::Plain(value)) => Ok(value),
+            Some(stored) => {
+                self.decompress(stored, block.offset, buffer)?;
+                Ok(buffer)
+            }
+            None => Err(self.invalid_value(block.offset)),
+        }
+    }
+
+    fn decompress(&self, stored: Stored<'_>, offset: u64, out: &mut Vec<u8>) -> Result<()> {
+        let dictionary = match self.dictionary.get() {
+            Some(dictionary) => dictionary,
+            None => {
+                let loaded = self.cache.dictionary(&self.file)?;
+                self.dictionary.get_or_init(|| loaded)
+            }
+        };
+        let decoded = dictionary.decode(stored, out);
+        decoded.ok_or_else(|| self.invalid_value(offset))
+    }
+
+    fn invalid_value(&self, offset: u64) -> Error {
+        self.file
+            .corrupt(offset, "compressed value", "a zstd frame", "invalid data")
+    }
+
     fn key_in<'b>(&self, block: &'b Block<'_>, at: usize) -> Result<&'b [u8]> {
         let key = block.pairs().and_then(|pairs| pairs.key(at));
         key.ok_or_else(|| self.malformed(block))
     }
 
     /// What a block holds contradicts itself.
-    pub(crate) fn malformed(&self, block: &Block<'_>) -> varve_backend::Error {
+    pub(crate) fn malformed(&self, block: &Block<'_>) -> Error {
         let found = "invalid offsets";
         self.file
             .corrupt(block.offset, "pairs", "keys and values in order", found)
@@ -282,14 +266,7 @@ impl Part {
 
     fn block_of(&self, ordinal: u32) -> Result<Option<Block<'_>>> {
         let index = self.index()?;
-        let (cells, base) =
-            if index.old.len() > 0 && index.recent.spot(0).is_none_or(|s| s.ordinal > ordinal) {
-                (&index.old, 0)
-            } else {
-                (&index.recent, index.old.len())
-            };
-        let cell = base + cells.holding(ordinal);
-        let Some(spot) = index.spot(cell) else {
+        let Some(spot) = index.spot(index.holding(ordinal)?)? else {
             return Ok(None);
         };
         let mut group = Group::new(self, spot, Pattern::Sequential)?;
@@ -300,44 +277,6 @@ impl Part {
             }
         }
         Ok(None)
-    }
-}
-
-impl Index {
-    fn spot(&self, cell: usize) -> Option<Spot> {
-        let recent = cell.checked_sub(self.old.len());
-        recent.map_or_else(|| self.old.spot(cell), |at| self.recent.spot(at))
-    }
-
-    /// The cells among which a key is, and how many stand before them.
-    fn cells_for(&self, key: &[u8]) -> (&Cells, usize) {
-        if self.recent.len() > 0 && key >= &self.recent_from[..] {
-            (&self.recent, self.old.len())
-        } else {
-            (&self.old, 0)
-        }
-    }
-
-    /// Where in a block of `count` pairs a key stands if they are evenly spread, as revisions nearly are.
-    fn guess(&self, key: &[u8], cell: usize, count: usize, last: &[u8]) -> usize {
-        let (cells, base) = self.cells_for(key);
-        let at = cell - base;
-        let from = cells.head(at);
-        let to = if at + 1 < cells.len() {
-            cells.head(at + 1)
-        } else {
-            cells.head_of(last).saturating_add(1)
-        };
-        let (Some(offset), Some(width)) =
-            (cells.head_of(key).checked_sub(from), to.checked_sub(from))
-        else {
-            return 0;
-        };
-        let count = count as u64;
-        match offset.checked_mul(count) {
-            Some(product) if width > 0 => usize::try_from(product / width).unwrap_or(0),
-            _ => usize::try_from(offset / (width / count).max(1)).unwrap_or(0),
-        }
     }
 }
 
@@ -377,10 +316,7 @@ impl<'a> Group<'a> {
         while self.at < self.bytes.len() {
             let (at, offset) = (self.at, self.offset + self.at as u64);
             let rest = self.bytes.get(at..).unwrap_or_default();
-            let place = Place {
-                file: self.part.file.number,
-                offset,
-            };
+            let place = self.part.file.place(offset);
             let header = Header::read(rest, place).ok_or_else(|| {
                 let found = "invalid data";
                 self.part.file.corrupt(
@@ -414,17 +350,14 @@ impl<'a> Group<'a> {
             let (expected, found) = (self.bytes.len() - at, header.block_len());
             file.corrupt(place.offset, "block length", expected, found)
         })?;
-        let cached = header
-            .is_packed
+        let is_packed = header.encoding == Encoding::Packed;
+        let cached = is_packed
             .then(|| self.part.cache.blocks.cached(place))
             .flatten();
         if cached.is_none() {
-            verify(block, place).map_err(|(found, expected)| {
-                let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
-                file.corrupt(place.offset, "block checksum", expected, found)
-            })?;
+            file.verify(block, place.offset, "block checksum")?;
         }
-        let body = if header.is_packed {
+        let body = if is_packed {
             let body =
                 cached.or_else(|| self.part.cache.blocks.insert(place, &block[HEADER_LEN..]));
             Buf::Kept(body.ok_or_else(|| {
@@ -447,15 +380,8 @@ impl<'a> Group<'a> {
             count: header.count,
             ordinal,
             offset: place.offset,
-            is_packed: header.is_packed,
+            encoding: header.encoding,
         })
-    }
-}
-
-impl Pair<'_> {
-    /// Bytes of key and value.
-    pub(crate) fn raw_bytes(&self) -> u64 {
-        (self.key.len() + self.value.len()) as u64
     }
 }
 
@@ -466,6 +392,11 @@ impl Block<'_> {
 
     pub(crate) fn pairs(&self) -> Option<Pairs<'_>> {
         Pairs::new(&self.body, self.count)
+    }
+
+    /// Bytes of a pair's key and value after decompression. `None` if the value is malformed.
+    pub(crate) fn raw_bytes(&self, pair: &Pair<'_>) -> Option<u64> {
+        Some((pair.key.len() + Stored::new(pair.value, self.encoding)?.len()) as u64)
     }
 
     /// The number of one of its pairs in the part.

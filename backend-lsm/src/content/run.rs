@@ -110,6 +110,17 @@ impl Run {
         }
     }
 
+    /// Takes over the parts that `other` has in some files, and keeps their deletion marks.
+    pub(crate) fn share_parts(&mut self, other: &Self, files: &[u64]) {
+        let in_files = |slot: &&Slot| files.contains(&slot.part.file.number);
+        for theirs in other.slots().filter(in_files) {
+            let is_same = |ours: &&mut Slot| ours.part.file.number == theirs.part.file.number;
+            if let Some(ours) = self.closed_mut().iter_mut().find(is_same) {
+                ours.part = Arc::clone(&theirs.part);
+            }
+        }
+    }
+
     /// Closed parts, to be replaced.
     pub(crate) fn closed_mut(&mut self) -> &mut Vec<Slot> {
         Arc::make_mut(&mut self.closed)
@@ -161,6 +172,7 @@ impl Run {
                 block: hit.keep_block(&slot.part.file),
                 place,
                 next: 0,
+                searches: last.searches + 1,
             };
             (place, hit.ordinal, hit.raw_bytes)
         } else {
@@ -183,6 +195,8 @@ pub(crate) struct LastBlock {
     place: usize,
     /// The position in the block after the last key.
     next: usize,
+    /// How many keys were found only by a search of the run.
+    pub(crate) searches: u64,
 }
 
 impl LastBlock {
@@ -192,6 +206,10 @@ impl LastBlock {
         let pairs = block.pairs()?;
         let at = pairs.search(key, self.next)?.ok()?;
         self.next = at + 1;
-        Some((self.place, block.number(at), pairs.get(at)?.raw_bytes()))
+        Some((
+            self.place,
+            block.number(at),
+            block.raw_bytes(&pairs.get(at)?)?,
+        ))
     }
 }

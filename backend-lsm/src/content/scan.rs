@@ -17,11 +17,18 @@ enum Source<'a> {
 }
 
 impl Source<'_> {
-    fn current(&self) -> Result<Option<(&[u8], &[u8])>> {
-        Ok(match self {
-            Self::Run(cursor) => cursor.current()?.map(|pair| (pair.key, pair.value)),
-            Self::Memory(cursor) => cursor.current().map(|(k, v)| (&k[..], &v[..])),
-        })
+    fn key(&self) -> Result<Option<&[u8]>> {
+        match self {
+            Self::Run(cursor) => cursor.key(),
+            Self::Memory(cursor) => Ok(cursor.current().map(|(key, _)| &key[..])),
+        }
+    }
+
+    fn pair(&mut self) -> Result<Option<(&[u8], &[u8])>> {
+        match self {
+            Self::Run(cursor) => cursor.pair(),
+            Self::Memory(cursor) => Ok(cursor.current().map(|(k, v)| (&k[..], &v[..]))),
+        }
     }
 
     fn keep(&mut self) -> Result<Option<(Bytes, Bytes)>> {
@@ -83,7 +90,7 @@ impl<'a> LsmScan<'a> {
     fn nearest(&self) -> Result<Option<usize>> {
         let mut nearest: Option<(usize, &[u8])> = None;
         for (at, source) in self.sources.iter().enumerate() {
-            let Some((key, _)) = source.current()? else {
+            let Some(key) = source.key()? else {
                 continue;
             };
             let is_nearer = match nearest.map(|(_, other)| key.cmp(other)) {
@@ -108,7 +115,7 @@ impl<'a> LsmScan<'a> {
             let Some(source) = self.sources.get_mut(at) else {
                 break;
             };
-            if let Some((key, value)) = source.current()?
+            if let Some((key, value)) = source.pair()?
                 && !visitor(key, value)
             {
                 break;

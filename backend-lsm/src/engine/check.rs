@@ -175,6 +175,14 @@ fn check_part(
     let part = &slot.part;
     let (mut last, mut count, mut bytes) = (Vec::new(), 0u64, 0u64);
     let mut blocks: Vec<Block<'_>> = Vec::new();
+    let mut buffer = Vec::new();
+    for copy in part.file.dictionary_copies() {
+        if !copy.is_empty()
+            && let Err(error) = part.file.read_dictionary(copy)
+        {
+            report.add(error);
+        }
+    }
     for cell in 0..part.cell_count()? {
         part.blocks(cell, &mut blocks)?;
         for block in &blocks {
@@ -197,7 +205,7 @@ fn check_part(
                 last.clear();
                 last.extend_from_slice(pair.key);
                 count += 1;
-                bytes += pair.raw_bytes();
+                bytes += (pair.key.len() + part.value(block, &pair, &mut buffer)?.len()) as u64;
                 let is_alive = !slot.dead.has(block.number(at));
                 if is_alive && is_elsewhere(content, pair.key, slot)? {
                     report.add(fault(part, "live key", "one copy", "two copies"));

@@ -1,12 +1,12 @@
 //! Opening a directory: what the manifest says, then the logs that it does not know yet.
 //!
 //! # Failure model
-//! A new store is there once its manifest is; the log that it names is made before. Opening for writing puts everything
-//! on disk again that a sync may have failed for: the last commit and the manifest. What follows the last commit and was
+//! A new store is there once its manifest is; the log that it names is made before. After a clean shutdown, opening
+//! writes nothing. Otherwise it puts everything on disk again that a sync may have failed for: the last commit and the manifest. What follows the last commit and was
 //! never acknowledged is cut off, and files that nothing refers to are removed. Damage is an error, and then nothing is
 //! written. Opening needs no free space.
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;
@@ -23,20 +23,20 @@ use crate::engine::recovery::{Replay, restore};
 use crate::file::{DataFile, file_path, parse_name};
 use crate::keeper::Keeper;
 use crate::log::{Head, Log, ZeroTail};
-use crate::manifest::{FileState, Loaded, Manifest, NAME, State};
+use crate::manifest::{CleanEnd, FileState, Loaded, Manifest, NAME, State};
 use crate::options::LsmOptions;
-use crate::reserve::{Purpose, Reserve, is_disk_full};
+use crate::reserve::{LOCK, Purpose, Reserve, is_disk_full};
 use crate::store::{Closed, Store, Writer};
 use crate::version::{Buckets, Version};
 
 /// How often a locked store is tried again.
 const LOCK_POLL: Duration = Duration::from_millis(50);
 
-/// The file whose lock is the store's.
-const LOCK: &str = "lock";
-
 /// How much of the files' indexes is loaded in the background on opening.
 const INDEX_PREFETCH_BYTES: u64 = 8 << 20;
+
+/// How much of the last commit is rewritten at a time.
+const REPAIR_BYTES: usize = 64 << 10;
 
 /// A directory being opened.
 struct Opening<'a> {
@@ -49,7 +49,7 @@ struct Opening<'a> {
 /// A log that is read.
 struct Opened {
     handle: Arc<dyn File>,
-    data: Arc<DataFile>,
+    data: DataFile,
     len: u64,
 }
 
@@ -63,11 +63,13 @@ struct Replayed {
     is_torn: bool,
 }
 
-/// Opens a store, or creates one in a directory that is empty or not there.
+/// Opens a store, or creates one in a directory that is empty or not there. A store that has dictionaries keeps
+/// using them.
 pub(crate) fn open(
     fs: &DynFs,
     dir: &Path,
     options: &LsmOptions,
+    wants_dictionaries: bool,
 ) -> Result<(Store, Option<Keeper>)> {
     options.validate().map_err(Error::invalid)?;
     if !options.read_only {
@@ -92,10 +94,12 @@ pub(crate) fn open(
         }
         None => opening.create(&present)?,
     };
-    opening.list_unlisted(&present, &mut loaded.state)?;
+    if opening.list_unlisted(&present, &mut loaded.state)? {
+        loaded.layout = None;
+    }
     let files = opening.closed_files(&loaded.state)?;
     let mut base = restore(&mut loaded, dir, &files, &opening.cache)?;
-    let state = &mut loaded.state;
+    let (state, layout) = (&mut loaded.state, loaded.layout);
     prefetch_indexes(&base);
     let replayed = opening.replay(&present, &mut base, state)?;
     for file in files
@@ -124,12 +128,12 @@ pub(crate) fn open(
             )?;
             file_bytes -= len - log.len;
         }
-        state.clean_end = crate::manifest::CleanEnd::default();
-        let manifest = match Manifest::create(fs, dir, state, &base) {
-            Err(error) if is_disk_full(&error) => Manifest::stale(fs, dir)?,
-            created => created?,
+        let remains = remains(&names, state, &logs);
+        let is_clean = matches!(&logs[..], [log] if is_clean_end(log, state));
+        let manifest = match layout.filter(|_| is_clean && remains.is_empty()) {
+            Some(layout) => Manifest::resume(fs, dir, layout, state, &base)?,
+            None => opening.replace_manifest(state, &base, &remains)?,
         };
-        opening.remove_remains(&names, state, &logs)?;
         file_bytes += manifest.len();
         reserve.refill(file_bytes);
         keeper = Some(Keeper::new(manifest, base, state));
@@ -139,13 +143,15 @@ pub(crate) fn open(
         fs: Arc::clone(fs),
         dir: dir.to_path_buf(),
         options: options.clone(),
+        writes_dictionaries: options.compression > 0
+            && (wants_dictionaries || state.has_dictionaries()),
         cache: opening.cache,
         reserve,
         newest: RwLock::new(Arc::new(Version::new(replayed.buckets))),
         readers: Arc::default(),
         file_bytes: AtomicU64::new(file_bytes),
         next_file: AtomicU64::new(state.next_file),
-        hurry: AtomicBool::new(false),
+        hurry: AtomicU64::new(0),
         ending: AtomicBool::new(false),
         writer: Mutex::new(Writer {
             failure: None,
@@ -157,6 +163,24 @@ pub(crate) fn open(
         }),
     };
     Ok((store, keeper))
+}
+
+/// Whether the manifest records a clean shutdown at the end of this log.
+fn is_clean_end(log: &Appender, state: &State) -> bool {
+    state.clean_end.log == log.number() && state.clean_end.end == log.end
+}
+
+/// The files that an interruption has left.
+fn remains<'a>(names: &'a [String], state: &State, logs: &[Appender]) -> Vec<&'a String> {
+    let listed = state.files.iter().map(|file| (file.number, file.is_log));
+    let needed: BTreeSet<_> = listed
+        .chain(logs.iter().map(|log| (log.number(), true)))
+        .collect();
+    let is_remains = |name: &&String| match parse_name(name) {
+        Some(file) => !needed.contains(&file),
+        None => name.split_once('.') == Some((durable::TEMPORARY_PREFIX, NAME)),
+    };
+    names.iter().filter(is_remains).collect()
 }
 
 /// Starts loading the indexes of the newest files. The first lookup in a file would otherwise wait for its whole index.
@@ -276,15 +300,12 @@ impl Opening<'_> {
         };
         let map = self.options.mmap.then_some(bytes);
         let data = DataFile::new(number, path.to_path_buf(), &handle, len, map)?;
-        Ok(Opened {
-            handle,
-            data: Arc::new(data),
-            len,
-        })
+        Ok(Opened { handle, data, len })
     }
 
-    /// Earlier versions named the parts in a file that memory had been written to, and forgot to list the file.
-    fn list_unlisted(&self, present: &BTreeMap<u64, bool>, state: &mut State) -> Result<()> {
+    /// Earlier versions named the parts in a file that memory had been written to, and forgot to list the file. Returns
+    /// whether there were any.
+    fn list_unlisted(&self, present: &BTreeMap<u64, bool>, state: &mut State) -> Result<bool> {
         let mut unlisted: BTreeSet<u64> = state
             .buckets
             .iter()
@@ -295,16 +316,17 @@ impl Opening<'_> {
         for file in &state.files {
             unlisted.remove(&file.number);
         }
-        for number in unlisted {
+        for &number in &unlisted {
             let path = file_path(self.dir, number, false);
             let opened = self.open_file(&path, number, OpenOptions::read_only())?;
             state.files.push(FileState {
                 number,
                 len: opened.len,
                 is_log: false,
+                dictionary_span: 0,
             });
         }
-        Ok(())
+        Ok(!unlisted.is_empty())
     }
 
     /// The files that the manifest names, all of which must be there in their length.
@@ -312,7 +334,7 @@ impl Opening<'_> {
         let mut files = BTreeMap::new();
         for file in &state.files {
             let path = file_path(self.dir, file.number, file.is_log);
-            let opened = self.open_file(&path, file.number, OpenOptions::read_only())?;
+            let mut opened = self.open_file(&path, file.number, OpenOptions::read_only())?;
             if opened.len != file.len {
                 let (expected, found) = (
                     format!("{} bytes", file.len),
@@ -320,7 +342,8 @@ impl Opening<'_> {
                 );
                 return Err(opened.data.corrupt(0, "file length", expected, found));
             }
-            files.insert(file.number, opened.data);
+            opened.data.dictionary_span = file.dictionary_span;
+            files.insert(file.number, Arc::new(opened.data));
         }
         Ok(files)
     }
@@ -335,6 +358,7 @@ impl Opening<'_> {
         let mut replay = Replay {
             buckets: base.clone(),
             next_bucket: state.next_bucket,
+            searches: 0,
             cache: &self.cache,
         };
         let (mut closed, mut logs) = (None, Vec::<Appender>::new());
@@ -350,13 +374,12 @@ impl Opening<'_> {
             } else {
                 OpenOptions::read_write()
             };
-            let opened = self.open_file(&path, number, how)?;
-            let zeros = ZeroTail::find(&opened.data, &opened.handle)?;
-            let Some((mut log, head)) = Log::open_with(&opened.data, Some(&zeros))? else {
+            let Opened { handle, data, len } = self.open_file(&path, number, how)?;
+            let data = Arc::new(data);
+            let zeros = ZeroTail::find(&data, &handle)?;
+            let Some((mut log, head)) = Log::open_with(&data, Some(&zeros))? else {
                 if number == first {
-                    return Err(opened
-                        .data
-                        .corrupt(0, "first block", "a log header", "none"));
+                    return Err(data.corrupt(0, "first block", "a log header", "none"));
                 }
                 // It was being created when the machine or the process stopped.
                 continue;
@@ -373,7 +396,7 @@ impl Opening<'_> {
             } else {
                 base.stamp = head.stamp;
             }
-            replay.apply(&mut log, &opened.data)?;
+            replay.apply(&mut log, &data)?;
             log.check_tail()?;
             let clean = &state.clean_end;
             if clean.log == number && (log.end < clean.end || log.commits < clean.commits) {
@@ -381,15 +404,16 @@ impl Opening<'_> {
             }
             let (end, last, commits) = (log.end, log.last, log.commits);
             is_torn = zeros.start > end;
-            opened.data.set_len(end);
+            data.set_len(end);
             logs.push(Appender {
-                data: opened.data,
-                handle: opened.handle,
+                data,
+                handle,
                 end,
                 last,
-                len: opened.len,
-                capacity: self.options.segment_bytes.max(opened.len),
+                len,
+                capacity: self.options.segment_bytes.max(len),
                 commits,
+                searches: std::mem::take(&mut replay.searches),
                 small_in_a_row: 0,
                 is_sealed: false,
             });
@@ -424,46 +448,45 @@ impl Opening<'_> {
 
     /// Makes the end of the newest log what it seems to be.
     fn repair(log: &mut Appender, state: &State, is_torn: bool) -> Result<()> {
-        let path: &PathBuf = &log.data.path;
+        let path = &log.data.path;
         let io = |op| move |e| Error::io(op, path, e);
-        let clean = &state.clean_end;
-        let is_clean = clean.log == log.number() && clean.end == log.end;
         if is_torn {
             log.handle.set_len(log.end).map_err(io("truncate"))?;
             log.len = log.end;
-        } else if is_clean {
+        } else if is_clean_end(log, state) {
             return Ok(());
         }
         // A sync that failed may have left the last commit, or the head of a new file, in memory only.
         let from = if log.commits > 0 { log.last } else { 0 };
-        let len = usize::try_from(log.end - from).unwrap_or(usize::MAX);
-        let bytes = log.data.read(from, len)?.to_vec();
-        log.handle.write_all_at(&bytes, from).map_err(io("write"))?;
+        for at in (from..log.end).step_by(REPAIR_BYTES) {
+            let len = usize::try_from(log.end - at).map_or(REPAIR_BYTES, |n| n.min(REPAIR_BYTES));
+            let bytes = log.data.read(at, len)?.to_vec();
+            log.handle.write_all_at(&bytes, at).map_err(io("write"))?;
+        }
         log.handle.sync_data().map_err(io("sync"))
     }
 
-    /// Removes what an interruption has left.
-    fn remove_remains(&self, names: &[String], state: &State, logs: &[Appender]) -> Result<()> {
-        let is_needed = |number: u64, is_log: bool| {
-            let listed = |file: &FileState| file.number == number && file.is_log == is_log;
-            state.files.iter().any(listed)
-                || logs.iter().any(|log| is_log && log.number() == number)
+    /// Makes the state durable, and then removes the files that it does not need.
+    fn replace_manifest(
+        &self,
+        state: &mut State,
+        base: &Buckets,
+        remains: &[&String],
+    ) -> Result<Manifest> {
+        state.clean_end = CleanEnd::default();
+        let manifest = match Manifest::create(self.fs, self.dir, state, base) {
+            Err(error) if is_disk_full(&error) => Manifest::stale(self.fs, self.dir)?,
+            created => created?,
         };
-        for name in names {
-            let is_remains = match parse_name(name) {
-                Some((number, is_log)) => !is_needed(number, is_log),
-                None => name.split_once('.') == Some((durable::TEMPORARY_PREFIX, NAME)),
-            };
-            if is_remains {
-                let path = self.dir.join(name);
-                match self.fs.remove_file(&path) {
-                    // Making a new store has removed or renamed some.
-                    Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
-                    removed => removed.map_err(|e| Error::io("remove", &path, e))?,
-                }
+        for name in remains {
+            let path = self.dir.join(name);
+            match self.fs.remove_file(&path) {
+                // Making a new store has removed or renamed some.
+                Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+                removed => removed.map_err(|e| Error::io("remove", &path, e))?,
             }
         }
-        Ok(())
+        Ok(manifest)
     }
 }
 

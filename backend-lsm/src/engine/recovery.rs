@@ -81,6 +81,8 @@ fn slot(
 pub(crate) struct Replay<'a> {
     pub(crate) buckets: Buckets,
     pub(crate) next_bucket: u32,
+    /// The lookups that found a stored record.
+    pub(crate) searches: u64,
     pub(crate) cache: &'a Arc<Caches>,
 }
 
@@ -154,6 +156,7 @@ impl Replay<'_> {
         if !edit.changes.is_sorted_by(|(a, _), (b, _)| a < b) {
             return Ok(None);
         }
+        self.searches += edit.searches();
         content.memory.add(edit.changes);
         Ok(Some(()))
     }

@@ -119,12 +119,11 @@ fn block_ranges<'a>(
     file: &DataFile,
     parts: impl Iterator<Item = &'a Arc<Part>>,
 ) -> Result<Vec<Range<u64>>> {
-    let mut ranges = Vec::new();
+    let mut ranges = Vec::from(file.dictionary_copies());
+    ranges.retain(|copy| !copy.is_empty());
     for part in parts.filter(|part| part.file.number == file.number) {
         let cells = part.cells()?;
-        let spots = (0..cells.len())
-            .filter_map(|cell| cells.spot(cell))
-            .map(|spot| (spot.offset, spot.len));
+        let spots = cells.spots().iter().map(|spot| (spot.offset, spot.len));
         let index = part.extent().map(|extent| (extent.offset, extent.len));
         ranges.extend(
             spots

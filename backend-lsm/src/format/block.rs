@@ -11,7 +11,7 @@
 //! | 0 | 4 | CRC-32 of the place, of bytes 6 to 24 and of the body |
 //! | 4 | 2 | the lower half of the CRC-32 of the place and of bytes 6 to 24 |
 //! | 6 | 1 | kind ([`Kind`]) |
-//! | 7 | 1 | flags: 1 the last block of its commit, 2 the body is compressed |
+//! | 7 | 1 | flags: 1 the last block of its commit, 2 the body is compressed, or 4 each value is |
 //! | 8 | 4 | bytes of the body |
 //! | 12 | 4 | how many things the body holds |
 //! | 16 | 4 | number of the bucket; 0 where no bucket is concerned |
@@ -33,7 +33,16 @@ pub(crate) const HEADER_LEN: usize = 24;
 pub(crate) const ALIGN: u64 = 8;
 
 const LAST: u8 = 1;
-const PACKED: u8 = 2;
+
+/// How the body of a `Pairs` block is stored. The number is its flag.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    Plain = 0,
+    /// The body is compressed (`packed.rs`).
+    Packed = 2,
+    /// Each value is compressed with the file's dictionary (`values.rs`).
+    Values = 4,
+}
 
 /// What a block holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -54,10 +63,12 @@ pub(crate) enum Kind {
     State,
     /// Which pairs of a file are dead (manifest).
     Dead,
+    /// The zstd dictionary for the values of a sorted file.
+    Dictionary,
 }
 
 impl Kind {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Head,
         Self::Pairs,
         Self::Loose,
@@ -66,6 +77,7 @@ impl Kind {
         Self::Index,
         Self::State,
         Self::Dead,
+        Self::Dictionary,
     ];
 
     /// From 1: a byte that was never written is no kind.
@@ -103,7 +115,7 @@ impl Place {
 pub(crate) struct Header {
     pub(crate) kind: Kind,
     pub(crate) is_last: bool,
-    pub(crate) is_packed: bool,
+    pub(crate) encoding: Encoding,
     pub(crate) len: u32,
     pub(crate) count: u32,
     pub(crate) bucket: u32,
@@ -124,13 +136,16 @@ impl Header {
     pub(crate) fn plausible(bytes: &[u8]) -> Option<Self> {
         let bytes = bytes.get(..HEADER_LEN)?;
         let flags = bytes[7];
-        if flags > LAST | PACKED {
-            return None;
-        }
+        let encoding = match flags & !LAST {
+            0 => Encoding::Plain,
+            2 => Encoding::Packed,
+            4 => Encoding::Values,
+            _ => return None,
+        };
         Some(Self {
             kind: Kind::of(bytes[6])?,
             is_last: flags & LAST != 0,
-            is_packed: flags & PACKED != 0,
+            encoding,
             len: u32_at(bytes, 8)?,
             count: u32_at(bytes, 12)?,
             bucket: u32_at(bytes, 16)?,
@@ -150,7 +165,7 @@ impl Header {
 
     fn write(&self, head: &mut [u8]) {
         head[6] = self.kind.code();
-        head[7] = u8::from(self.is_last) * LAST + u8::from(self.is_packed) * PACKED;
+        head[7] = u8::from(self.is_last) * LAST + self.encoding as u8;
         LittleEndian::write_u32(&mut head[8..], self.len);
         LittleEndian::write_u32(&mut head[12..], self.count);
         LittleEndian::write_u32(&mut head[16..], self.bucket);
@@ -199,7 +214,7 @@ impl Blocks {
         let header = Header {
             kind,
             is_last: false,
-            is_packed: false,
+            encoding: Encoding::Plain,
             len: 0,
             count,
             bucket,
@@ -213,10 +228,10 @@ impl Blocks {
         &mut self.bytes
     }
 
-    /// The body that was written is compressed.
-    pub(crate) fn mark_packed(&mut self) {
+    /// Sets the encoding of the current block.
+    pub(crate) fn set_encoding(&mut self, encoding: Encoding) {
         if let Some((_, header)) = &mut self.open {
-            header.is_packed = true;
+            header.encoding = encoding;
         }
     }
 

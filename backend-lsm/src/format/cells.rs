@@ -8,13 +8,11 @@
 //! bytes behind these of its first key, as a number that sorts like them (u64); per cell {offset u64, bytes u32,
 //! number of its first pair u32}.
 //!
-//! In a sorted file, a part with equal heads has a second `Index` block directly after it, with each cell's tail: the
-//! next eight bytes of its first key, encoded like the head. Tails only choose the cell to try first, so they are optional.
+//! A part with equal heads has a second `Index` block directly after it, with each cell's tail: the next eight bytes of
+//! its first key, encoded like the head. Tails only choose the cell to try first, so they are optional.
 //!
 //! # Invariants
 //! 1. Heads never descend, nor do numbers of pairs; [`Cells::decode`] refuses anything else.
-use std::ops::Range;
-
 use crate::format::wire::{Reader, put_u32, put_u64};
 
 #[cfg(test)]
@@ -22,6 +20,10 @@ mod tests;
 
 /// The size limit for a cell of several blocks. A cold lookup reads one cell, and each cell needs memory.
 pub(crate) const CELL_BYTES: usize = 6 << 10;
+/// The encoded sizes of the prefix length, of a head or tail, and of a [`Spot`].
+pub(crate) const SKIP_BYTES: usize = 4;
+pub(crate) const WORD_BYTES: usize = 8;
+pub(crate) const SPOT_BYTES: usize = 16;
 
 /// Where a cell lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +44,7 @@ impl Spot {
     }
 }
 
+/// Some or all cells of a part, in order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Cells {
     /// Bytes that all keys begin with.
@@ -59,25 +62,23 @@ pub(crate) fn head(key: &[u8], skip: usize) -> u64 {
     if let Some(head) = key.first_chunk() {
         return u64::from_be_bytes(*head);
     }
-    let mut head = [0; 8];
-    head[..key.len()].copy_from_slice(key);
-    u64::from_be_bytes(head)
+    let shifts = (0..8).rev().map(|byte| 8 * byte);
+    key.iter()
+        .zip(shifts)
+        .fold(0, |head, (byte, shift)| head | u64::from(*byte) << shift)
+}
+
+/// The length of the common prefix.
+pub(crate) fn shared_len(a: &[u8], b: &[u8]) -> usize {
+    a.iter().zip(b).take_while(|(a, b)| a == b).count()
 }
 
 impl Cells {
-    /// Cells of a finished part by their first keys, all of which begin with the same `skip` bytes.
-    pub(crate) fn of<'a>(skip: usize, cells: impl Iterator<Item = (&'a [u8], Spot)>) -> Self {
-        let (heads, mut tails, spots): (Vec<_>, Vec<_>, _) = cells
-            .map(|(key, spot)| (head(key, skip), head(key, skip + 8), spot))
-            .collect();
-        if heads.windows(2).all(|pair| pair[0] != pair[1]) {
-            tails = Vec::new();
-        }
+    /// No cells yet, for keys that share their first `skip` bytes.
+    pub(crate) fn new(skip: usize) -> Self {
         Self {
             skip,
-            heads,
-            tails,
-            spots,
+            ..Self::default()
         }
     }
 
@@ -85,81 +86,76 @@ impl Cells {
         self.spots.len()
     }
 
-    pub(crate) fn spot(&self, cell: usize) -> Option<Spot> {
-        self.spots.get(cell).copied()
+    pub(crate) const fn skip(&self) -> usize {
+        self.skip
     }
 
-    /// The head of a cell, 2^64 - 1 behind the last.
-    pub(crate) fn head(&self, cell: usize) -> u64 {
-        self.heads.get(cell).copied().unwrap_or(u64::MAX)
+    pub(crate) fn spots(&self) -> &[Spot] {
+        &self.spots
     }
 
-    /// What a key of this part is compared with.
-    pub(crate) fn head_of(&self, key: &[u8]) -> u64 {
-        head(key, self.skip)
-    }
-
-    /// The length of the key prefix that the index knows.
-    pub(crate) const fn head_end(&self) -> usize {
-        self.skip.saturating_add(8)
-    }
-
-    /// Adds a block at the end of a part that grows.
-    pub(crate) fn push(&mut self, key: &[u8], spot: Spot) {
-        if self.spots.last_mut().is_some_and(|last| last.absorb(spot)) {
-            return;
-        }
-        self.heads.push(head(key, self.skip));
-        self.spots.push(spot);
-    }
-
-    pub(crate) fn append(&mut self, other: &Self) {
-        self.heads.extend_from_slice(&other.heads);
-        self.spots.extend_from_slice(&other.spots);
-    }
-
-    /// The cells in which a key can stand; of several it is the last whose first key is not greater.
-    pub(crate) fn candidates(&self, key: &[u8]) -> Range<usize> {
-        let wanted = self.head_of(key);
-        let high = self.heads.partition_point(|head| *head <= wanted);
-        let same = high > 0 && self.heads[high - 1] == wanted;
-        let low = if same {
-            self.heads[..high].partition_point(|head| *head < wanted)
-        } else {
-            high
-        };
-        low.saturating_sub(1)..high
-    }
-
-    /// The candidate that has the key according to the tails, if there are several.
-    pub(crate) fn by_tail(&self, key: &[u8]) -> Option<usize> {
-        if self.tails.is_empty() {
-            return None;
-        }
-        let Range { start, end } = self.candidates(key);
-        // The first candidate has a lower head, unless it is the first cell.
-        let tails = self
-            .tails
-            .get(start + 1..end)
-            .filter(|tails| !tails.is_empty())?;
-        let wanted = head(key, self.head_end());
-        Some(start + tails.partition_point(|tail| *tail <= wanted))
+    pub(crate) fn heads(&self) -> &[u64] {
+        &self.heads
     }
 
     pub(crate) fn tails(&self) -> &[u64] {
         &self.tails
     }
 
-    /// Takes the tails from the body of their block, which has eight bytes per cell.
-    pub(crate) fn decode_tails(&mut self, body: &[u8]) {
-        let words = body.as_chunks().0.iter();
-        self.tails = words.map(|word| u64::from_le_bytes(*word)).collect();
+    /// Whether the heads fail to separate some cells.
+    pub(crate) fn has_ties(&self) -> bool {
+        self.heads.windows(2).any(|pair| pair[0] == pair[1])
     }
 
-    /// The cell that holds the pair of this number.
-    pub(crate) fn holding(&self, ordinal: u32) -> usize {
-        let behind = self.spots.partition_point(|spot| spot.ordinal <= ordinal);
-        behind.saturating_sub(1)
+    pub(crate) fn memory_bytes(&self) -> usize {
+        size_of::<Self>()
+            + size_of_val(self.heads())
+            + size_of_val(self.tails())
+            + size_of_val(self.spots())
+    }
+
+    /// Adds a cell by its first key.
+    pub(crate) fn push(&mut self, key: &[u8], spot: Spot) {
+        self.heads.push(head(key, self.skip));
+        self.tails.push(head(key, self.skip + WORD_BYTES));
+        self.spots.push(spot);
+    }
+
+    /// Adds a block to the last cell, and returns whether it fits.
+    pub(crate) fn absorb(&mut self, block: Spot) -> bool {
+        self.spots.last_mut().is_some_and(|last| last.absorb(block))
+    }
+
+    pub(crate) fn append(&mut self, other: &Self) {
+        self.heads.extend_from_slice(&other.heads);
+        self.tails.extend_from_slice(&other.tails);
+        self.spots.extend_from_slice(&other.spots);
+    }
+
+    /// Shortens the common prefix to `skip` bytes. `key` is any of the keys so far.
+    pub(crate) fn shorten_prefix(&mut self, key: &[u8], skip: usize) {
+        let exposed = key.get(skip..self.skip).unwrap_or_default();
+        for (first, second) in self.heads.iter_mut().zip(&mut self.tails) {
+            let known = [first.to_be_bytes(), second.to_be_bytes()];
+            let mut bytes = [0; 2 * WORD_BYTES];
+            let all = exposed.iter().chain(known.as_flattened());
+            bytes.iter_mut().zip(all).for_each(|(to, from)| *to = *from);
+            (*first, *second) = (head(&bytes, 0), head(&bytes, WORD_BYTES));
+        }
+        self.skip = skip;
+    }
+
+    /// The number of cells whose head and tail are not greater than these. Without tails, only the head counts.
+    pub(crate) fn count_up_to(&self, head: u64, tail: u64) -> usize {
+        let high = self.heads.partition_point(|other| *other <= head);
+        if high == 0 || self.heads[high - 1] != head {
+            return high;
+        }
+        let low = self.heads[..high].partition_point(|other| *other < head);
+        let tails = self.tails.get(low..high);
+        tails.map_or(high, |tails| {
+            low + tails.partition_point(|other| *other <= tail)
+        })
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
@@ -172,31 +168,29 @@ impl Cells {
         }
     }
 
-    /// `count` cells; `None` if the bytes are none.
-    pub(crate) fn decode(body: &[u8], count: u32) -> Option<Self> {
-        let count = usize::try_from(count).ok()?;
-        if count == 0 || body.len() != count.checked_mul(24)?.checked_add(4)? {
-            return None;
-        }
-        let mut body = Reader::new(body);
-        let skip = usize::try_from(body.u32()?).ok()?;
-        let heads: Vec<u64> = (0..count).map_while(|_| body.u64()).collect();
-        let spots: Vec<Spot> = (0..count)
-            .map_while(|_| {
-                Some(Spot {
-                    offset: body.u64()?,
-                    len: body.u32()?,
-                    ordinal: body.u32()?,
-                })
-            })
-            .collect();
-        let sorted = heads.is_sorted() && spots.is_sorted_by(|a, b| a.ordinal < b.ordinal);
-        let first = spots.first()?.ordinal == 0;
-        (sorted && first).then_some(Self {
+    /// Decodes every `step`th cell from the columns of heads, spots and tails. `None` if these are inconsistent.
+    pub(crate) fn decode(skip: usize, columns: [&[u8]; 3], step: usize) -> Option<Self> {
+        let [heads, spots, tails] = columns;
+        let words = |column: &[u8]| -> Vec<u64> {
+            let words = column.as_chunks().0.iter().step_by(step);
+            words.map(|word| u64::from_le_bytes(*word)).collect()
+        };
+        let mut cells = Self {
             skip,
-            heads,
-            tails: Vec::new(),
-            spots,
-        })
+            heads: words(heads),
+            tails: words(tails),
+            spots: Vec::with_capacity((spots.len() / SPOT_BYTES).div_ceil(step)),
+        };
+        for spot in spots.as_chunks::<SPOT_BYTES>().0.iter().step_by(step) {
+            let mut spot = Reader::new(spot);
+            cells.spots.push(Spot {
+                offset: spot.u64()?,
+                len: spot.u32()?,
+                ordinal: spot.u32()?,
+            });
+        }
+        let is_sorted =
+            cells.heads.is_sorted() && cells.spots.is_sorted_by(|a, b| a.ordinal < b.ordinal);
+        (is_sorted && cells.heads.len() == cells.len()).then_some(cells)
     }
 }

@@ -15,8 +15,8 @@ use std::hash::{BuildHasherDefault, Hasher};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use zstd::bulk::{Compressor, Decompressor};
-use zstd::zstd_safe::CParameter;
+use zstd::bulk::Compressor;
+use zstd::zstd_safe::{CParameter, DCtx};
 
 use crate::format::block::Place;
 use crate::format::wire::{Reader, put_u32};
@@ -25,7 +25,7 @@ use crate::format::wire::{Reader, put_u32};
 mod tests;
 
 /// What is longer is not packed, and what claims to be is not unpacked.
-const MAX_BYTES: u32 = 1 << 23;
+pub(super) const MAX_BYTES: u32 = 1 << 23;
 /// If a block needs coded literals, this many more are assumed to, which saves compressing them twice.
 const CODED_BLOCKS: u32 = 15;
 
@@ -89,14 +89,14 @@ impl Packer {
     }
 }
 
-fn decompress(frame: &[u8], len: usize) -> Option<Vec<u8>> {
+/// Calls `decode` once, with this thread's zstd context.
+pub(super) fn with_decoder<T>(mut decode: impl FnMut(&mut DCtx<'static>) -> T) -> T {
     thread_local! {
-        static CONTEXT: RefCell<Decompressor<'static>> = RefCell::default();
+        static CONTEXT: RefCell<DCtx<'static>> = RefCell::default();
     }
-    let body = CONTEXT.try_with(|context| context.borrow_mut().decompress(frame, len));
+    let result = CONTEXT.try_with(|context| decode(&mut context.borrow_mut()));
     // The context is gone if the caller is the destructor of another thread-local value.
-    body.unwrap_or_else(|_| zstd::bulk::decompress(frame, len))
-        .ok()
+    result.unwrap_or_else(|_| decode(&mut DCtx::create()))
 }
 
 /// The body again; `None` if this is no packed one.
@@ -104,8 +104,9 @@ pub(crate) fn unpack(packed: &[u8]) -> Option<Bytes> {
     let mut reader = Reader::new(packed);
     let len = reader.u32().filter(|len| *len <= MAX_BYTES)?;
     let len = usize::try_from(len).ok()?;
-    let body = decompress(packed.get(4..)?, len)?;
-    (body.len() == len).then(|| body.into())
+    let mut body = Vec::with_capacity(len);
+    let found = with_decoder(|decoder| decoder.decompress(&mut body, reader.rest()));
+    (found == Ok(len)).then(|| body.into())
 }
 
 #[derive(Debug)]

@@ -72,13 +72,12 @@ pub(crate) fn put<K: AsRef<[u8]>, V: AsRef<[u8]>>(
 pub(crate) struct Gathered {
     starts: Vec<u32>,
     bytes: Vec<u8>,
-    pub(crate) raw_bytes: u64,
 }
 
 impl Gathered {
-    /// Whether a pair still fits into a block of `target` bytes; the first one always does.
-    pub(crate) fn fits(&self, key: &[u8], value: &[u8], target: usize) -> bool {
-        let with = self.bytes.len() + 4 * self.starts.len() + key.len() + value.len() + OVERHEAD;
+    /// Whether a pair of `bytes` still fits into a block of `target` bytes; the first one always does.
+    pub(crate) fn fits(&self, bytes: usize, target: usize) -> bool {
+        let with = self.bytes.len() + 4 * self.starts.len() + bytes + OVERHEAD;
         self.starts.is_empty() || with <= target
     }
 
@@ -92,7 +91,6 @@ impl Gathered {
         );
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
-        self.raw_bytes += (key.len() + value.len()) as u64;
     }
 
     pub(crate) fn count(&self) -> u32 {
@@ -106,7 +104,6 @@ impl Gathered {
             .drain(..)
             .for_each(|start| put_u32(out, table + start));
         out.append(&mut self.bytes);
-        self.raw_bytes = 0;
     }
 }
 

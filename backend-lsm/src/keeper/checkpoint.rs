@@ -10,13 +10,14 @@
 use std::path::Path;
 
 use varve_backend::{Checkpoint, Error, Result};
-use varve_vfs::durable;
+use varve_vfs::{OpenOptions, durable};
 
 use super::Keeper;
 use crate::append::Appender;
 use crate::file::file_path;
 use crate::log::Head;
 use crate::manifest::{CleanEnd, Manifest};
+use crate::reserve::LOCK;
 use crate::store::Store;
 
 impl Keeper {
@@ -45,6 +46,10 @@ impl Keeper {
             total_bytes += file.len;
             shared_bytes += u64::from(is_link) * file.len;
         }
+        // A read-only open cannot create it, and would not keep writers out.
+        let lock = staged.join(LOCK);
+        let created = fs.open(&lock, OpenOptions::create_new());
+        drop(created.map_err(|e| Error::io("create", lock, e))?);
         // What the store commits after this is in a log that goes on. The copy begins an empty one.
         let capacity = store.options.segment_bytes;
         let head = Head {

@@ -1,5 +1,4 @@
 //! Throttles background rewrites, but less so the more dead data there is.
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use crate::options::LsmOptions;
@@ -34,7 +33,7 @@ impl<'a> Pace<'a> {
         let pause = Duration::from_micros(self.bytes.saturating_mul(1_000_000) / limit);
         if pause >= MIN_PAUSE {
             self.bytes = 0;
-            if !store.hurry.load(Ordering::Relaxed) && !store.ending.load(Ordering::Relaxed) {
+            if !store.is_keeper_awaited() {
                 std::thread::sleep(shorten(pause, store.dead_percent(), options));
             }
         }

@@ -9,6 +9,7 @@ use std::sync::atomic::Ordering;
 
 use super::{Keeper, Schedule};
 use crate::content::run::{Run, Slot};
+use crate::manifest::FileState;
 use crate::store::Store;
 use crate::version::Buckets;
 
@@ -89,8 +90,9 @@ impl Keeper {
         let mut pieces = Vec::new();
         let (mut files, mut bytes) = (BTreeSet::new(), 0);
         for (number, usage) in self.usage(&newest.buckets) {
-            let is_log = self.files.get(&number).is_some_and(|file| file.is_log);
-            if usage.per_mille() > 990 && !(packs && is_log) {
+            let changes_format =
+                |file: &FileState| (packs && file.is_log) || is_unwanted(file, store);
+            if usage.per_mille() > 990 && !self.files.get(&number).is_some_and(changes_format) {
                 continue;
             }
             files.insert(number);
@@ -137,8 +139,8 @@ impl Keeper {
 
     /// All closed files but those that the last recorded state needs for a bucket that is gone since.
     fn usage(&self, newest: &Buckets) -> BTreeMap<u64, Usage> {
-        let sized = |(number, file): (&u64, &crate::manifest::FileState)| {
-            let len = file.len;
+        let sized = |(number, file): (&u64, &FileState)| {
+            let len = file.data_len();
             (
                 *number,
                 Usage {
@@ -167,6 +169,11 @@ impl Keeper {
         }
         usage
     }
+}
+
+/// Whether a file has a dictionary although the store is to have none.
+pub(super) fn is_unwanted(file: &FileState, store: &Store) -> bool {
+    file.dictionary_span > 0 && !store.writes_dictionaries
 }
 
 /// The total size of the files, and their dead bytes.
@@ -206,7 +213,7 @@ fn smallest(usage: &BTreeMap<u64, Usage>, store: &Store) -> Option<BTreeSet<u64>
 }
 
 /// The parts in some files, neighbours together.
-fn parts_in(buckets: &Buckets, files: &BTreeSet<u64>) -> Picked {
+pub(super) fn parts_in(buckets: &Buckets, files: &BTreeSet<u64>) -> Picked {
     let mut picked = Vec::new();
     for (_, content) in buckets.iter() {
         for run in content.runs() {

@@ -4,6 +4,8 @@ use std::sync::atomic::Ordering;
 use varve_backend::Result;
 
 use super::Keeper;
+use super::pick::is_unwanted;
+use super::train::Trainer;
 use crate::manifest::CleanEnd;
 use crate::reserve::{defer_shortage, is_disk_full};
 use crate::store::Store;
@@ -33,8 +35,10 @@ impl Keeper {
             self.install(store, job)?;
         }
         self.record_newest(store)?;
+        // The latest dictionary may hold pieces of values that have been deleted since.
+        self.trainer = Trainer::default();
         for piece in self.pick_all(store) {
-            let job = Self::rewrite(store, piece)?;
+            let job = self.rewrite(store, piece)?;
             #[cfg(feature = "failpoints")]
             fail::fail_point!("defragBeforeRename");
             self.install(store, job)?;
@@ -58,7 +62,7 @@ impl Keeper {
         recorded
     }
 
-    /// Whether enough data is dead or uncompressed. The files of a small store are mostly overhead.
+    /// Whether enough data is dead, uncompressed or in an unwanted format. The files of a small store are mostly overhead.
     fn is_worth_reclaiming(&self, store: &Store) -> bool {
         const LEAST: u64 = 16 << 10;
         let total = store.file_bytes.load(Ordering::Relaxed);
@@ -68,5 +72,6 @@ impl Keeper {
         let open = store.writer.lock().log.as_ref().map_or(0, |log| log.end);
         total.saturating_sub(live) > LEAST
             || (store.options.compression > 0 && raw + open > 4 * LEAST)
+            || self.files.values().any(|file| is_unwanted(file, store))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! # Layout
 //! `<number>.run`: the head, then per part its blocks of pairs and its index. A part is not continued in the next
-//! file; the next one begins a part of its own.
+//! file; the next one begins a part of its own. A file with a dictionary has one copy after the head, and another at its end.
 //!
 //! # Failure model
 //! Nothing refers to these files before they are durable with their names. What a crash leaves of them is removed
@@ -14,17 +14,18 @@ use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, OpenOptions};
 
 use super::pace::Pace;
+use super::train::Codec;
 use crate::append::write_in_pieces;
 use crate::content::dead::Dead;
-use crate::content::part::{Extent, Part, Summary};
+use crate::content::index::Extent;
+use crate::content::part::{Part, Summary};
 use crate::content::run::Slot;
-use crate::file::{DataFile, file_path};
-use crate::format::block::{Blocks, HEADER_LEN, Kind, Place};
-use crate::format::cells::{CELL_BYTES, Cells, Spot};
-use crate::format::packed::Packer;
+use crate::file::{DICTIONARY_OFFSET, DataFile, file_path};
+use crate::format::block::{Blocks, Encoding, HEADER_LEN, Kind, Place};
+use crate::format::cells::{CELL_BYTES, Cells, Spot, shared_len};
 use crate::format::pairs::Gathered;
 use crate::format::wire::put_u64;
-use crate::log::Head;
+use crate::log::{Format, Head};
 use crate::manifest::FileState;
 use crate::store::Store;
 
@@ -76,7 +77,8 @@ impl Written {
 pub(crate) struct Sorter<'a> {
     store: &'a Store,
     pace: Pace<'a>,
-    packer: Option<Packer>,
+    codec: Codec,
+    is_interruptible: bool,
     /// The number and size of each file that is removed unless the sorter finishes.
     created: Vec<(u64, u64)>,
     written: Written,
@@ -84,6 +86,8 @@ pub(crate) struct Sorter<'a> {
     tag: usize,
     bucket: u32,
     gathered: Gathered,
+    /// Its keys and values before compression.
+    gathered_bytes: u64,
     first: Vec<u8>,
     last: Vec<u8>,
     /// The first key and location of each cell of the part.
@@ -95,17 +99,19 @@ pub(crate) struct Sorter<'a> {
 }
 
 impl<'a> Sorter<'a> {
-    pub(crate) fn new(store: &'a Store, level: i32) -> Self {
+    pub(super) fn new(store: &'a Store, codec: Codec) -> Self {
         Self {
             store,
             pace: Pace::new(store),
-            packer: Packer::new(level),
+            codec,
+            is_interruptible: false,
             created: Vec::new(),
             written: Written::default(),
             open: None,
             tag: 0,
             bucket: 0,
             gathered: Gathered::default(),
+            gathered_bytes: 0,
             first: Vec::new(),
             last: Vec::new(),
             cells: Vec::new(),
@@ -113,6 +119,12 @@ impl<'a> Sorter<'a> {
             raw_bytes: 0,
             entries: 0,
         }
+    }
+
+    /// Makes it fail with `Closed` once a caller waits for the keeper.
+    pub(super) const fn interruptible(mut self) -> Self {
+        self.is_interruptible = true;
+        self
     }
 
     /// What follows belongs to this.
@@ -129,19 +141,23 @@ impl<'a> Sorter<'a> {
             let what = format!("key \"{}\" is out of order", key.escape_ascii());
             return Err(ErrorKind::Content { what }.into());
         }
-        let target = if self.packer.is_none() {
-            RAW_BYTES
-        } else {
-            PACKED_BYTES
+        let (target, stored_len) = match &mut self.codec {
+            Codec::Plain => (RAW_BYTES, value.len()),
+            Codec::Blocks(_) => (PACKED_BYTES, value.len()),
+            Codec::Values(packer) => (RAW_BYTES, packer.pack(value).len()),
         };
-        if !self.gathered.fits(key, value, target) {
+        if !self.gathered.fits(key.len() + stored_len, target) {
             self.end_block()?;
         }
         if self.gathered.count() == 0 {
             self.first.clear();
             self.first.extend_from_slice(key);
         }
-        self.gathered.push(key, value);
+        match &self.codec {
+            Codec::Values(packer) => self.gathered.push(key, packer.latest()),
+            Codec::Plain | Codec::Blocks(_) => self.gathered.push(key, value),
+        }
+        self.gathered_bytes += (key.len() + value.len()) as u64;
         self.last.clear();
         self.last.extend_from_slice(key);
         Ok(())
@@ -164,7 +180,17 @@ impl<'a> Sorter<'a> {
                     },
                     0,
                 );
-                Head::default().begin(&mut blocks);
+                let format = match self.codec {
+                    Codec::Values(_) => Format::V2,
+                    Codec::Plain | Codec::Blocks(_) => Format::V1,
+                };
+                let head = Head {
+                    format,
+                    ..Head::default()
+                };
+                head.begin(&mut blocks);
+                debug_assert_eq!(blocks.end(), DICTIONARY_OFFSET);
+                put_dictionary(&mut blocks, &self.codec);
                 Open {
                     number,
                     handle: handle.into(),
@@ -181,19 +207,27 @@ impl<'a> Sorter<'a> {
         if entries == 0 {
             return Ok(());
         }
-        let (store, bucket, raw_bytes) = (self.store, self.bucket, self.gathered.raw_bytes);
+        let (store, bucket) = (self.store, self.bucket);
+        if self.is_interruptible && store.is_keeper_awaited() {
+            return Err(ErrorKind::Closed.into());
+        }
+        let raw_bytes = std::mem::take(&mut self.gathered_bytes);
         let mut body = Vec::new();
         self.gathered.finish(&mut body);
-        let packed = self.packer.as_mut().and_then(|packer| packer.pack(&body));
+        self.pace.spend(body.len() as u64);
+        let (body, encoding) = match &mut self.codec {
+            Codec::Plain => (body, Encoding::Plain),
+            Codec::Blocks(packer) => match packer.pack(&body) {
+                Some(packed) => (packed, Encoding::Packed),
+                None => (body, Encoding::Plain),
+            },
+            Codec::Values(_) => (body, Encoding::Values),
+        };
         let blocks = &mut self.open_file()?.blocks;
         let offset = blocks.end();
         blocks.begin(Kind::Pairs, bucket, entries);
-        blocks
-            .body()
-            .extend_from_slice(packed.as_ref().unwrap_or(&body));
-        if packed.is_some() {
-            blocks.mark_packed();
-        }
+        blocks.body().extend_from_slice(&body);
+        blocks.set_encoding(encoding);
         let len = blocks.end() - offset;
         let is_full = blocks.end() >= store.file_target();
         let spot = Spot {
@@ -213,7 +247,6 @@ impl<'a> Sorter<'a> {
         self.entries += entries;
         self.raw_bytes += raw_bytes;
         self.write_some(WRITE_BYTES)?;
-        self.pace.spend(raw_bytes);
         if is_full {
             self.end_part()?;
             self.end_file()?;
@@ -229,9 +262,8 @@ impl<'a> Sorter<'a> {
         let (Some((first, _)), Some(open)) = (cells.first(), &mut self.open) else {
             return Ok(());
         };
-        let both = first.iter().zip(&self.last);
-        let skip = both.take_while(|(a, b)| a == b).count();
-        let index = Cells::of(skip, cells.iter().map(|(key, spot)| (&key[..], *spot)));
+        let mut index = Cells::new(shared_len(first, &self.last));
+        cells.iter().for_each(|(key, spot)| index.push(key, *spot));
         let extent = put_index(&mut open.blocks, self.bucket, &index);
         open.drafts.push(Draft {
             tag: self.tag,
@@ -269,6 +301,8 @@ impl<'a> Sorter<'a> {
     }
 
     fn end_file(&mut self) -> Result<()> {
+        let open = self.open.as_mut();
+        let dictionary_span = open.map_or(0, |open| put_dictionary(&mut open.blocks, &self.codec));
         self.write_some(0)?;
         let Some(open) = self.open.take() else {
             return Ok(());
@@ -278,12 +312,15 @@ impl<'a> Sorter<'a> {
         synced.map_err(|e| Error::io("sync", &path, e))?;
         let len = open.blocks.end();
         let map = self.store.options.mmap.then_some(len);
-        let file = Arc::new(DataFile::new(open.number, path, &open.handle, len, map)?);
+        let mut file = DataFile::new(open.number, path, &open.handle, len, map)?;
+        file.dictionary_span = dictionary_span;
+        let file = Arc::new(file);
         file.use_own_read_ahead();
         self.written.files.push(FileState {
             number: open.number,
             len,
             is_log: false,
+            dictionary_span,
         });
         for draft in open.drafts {
             let (cache, extent) = (&self.store.cache, Some(draft.extent));
@@ -317,6 +354,16 @@ impl Drop for Sorter<'_> {
     }
 }
 
+/// Appends the dictionary, if there is one. Returns its size with header and padding.
+fn put_dictionary(blocks: &mut Blocks, codec: &Codec) -> u32 {
+    let start = blocks.end();
+    if let Codec::Values(packer) = codec {
+        blocks.begin(Kind::Dictionary, 0, 1);
+        blocks.body().extend_from_slice(packer.dictionary());
+    }
+    u32::try_from(blocks.end() - start).expect("a dictionary has at most 16 KiB")
+}
+
 /// Appends the index of a part. Returns where it stands.
 pub(crate) fn put_index(blocks: &mut Blocks, bucket: u32, cells: &Cells) -> Extent {
     let offset = blocks.end();
@@ -324,7 +371,7 @@ pub(crate) fn put_index(blocks: &mut Blocks, bucket: u32, cells: &Cells) -> Exte
     blocks.begin(Kind::Index, bucket, count);
     cells.encode(blocks.body());
     let len = u32::try_from(blocks.unpadded_end() - offset).unwrap_or(u32::MAX);
-    if !cells.tails().is_empty() {
+    if cells.has_ties() {
         blocks.begin(Kind::Index, bucket, count);
         for tail in cells.tails() {
             put_u64(blocks.body(), *tail);

@@ -39,7 +39,8 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let (store, keeper) = open(&SimFs::new().shared(), "/db".as_ref(), &options()).unwrap();
+        let (store, keeper) =
+            open(&SimFs::new().shared(), "/db".as_ref(), &options(), false).unwrap();
         let (keeper, start) = (keeper.unwrap(), Instant::now());
         let mut fixture = Self {
             store,
@@ -61,7 +62,7 @@ impl Fixture {
     fn maintain(&mut self, millis: u64) -> usize {
         let schedule = Schedule {
             now: Some(self.start + Duration::from_millis(millis)),
-            may_rewrite: true,
+            ..Schedule::AT_ONCE
         };
         while self.keeper.step(&self.store, schedule).unwrap() {}
         let files = self.keeper.files.values();
@@ -130,7 +131,7 @@ fn a_key_that_is_live_twice_is_an_error() {
     let fixture = Fixture::new();
     let mut content = fixture.store.newest().buckets.get(b"rows").unwrap().clone();
     content.others.push(content.growing.clone());
-    let mut sorter = Sorter::new(&fixture.store, 0);
+    let mut sorter = Sorter::new(&fixture.store, Codec::Plain);
     assert!(copy(&content, &mut sorter).unwrap_err().is_corruption());
     let deleted = content.delete(&7_u32.to_be_bytes(), &mut crate::content::Edit::default());
     assert_eq!(deleted.is_err(), cfg!(debug_assertions));

@@ -9,9 +9,10 @@
 //! | number of the next file | u64 |
 //! | number of the next bucket | u32 |
 //! | end of the newest log at a clean stop, its number, its commits | u64, u64, u32; zeros if there was none |
-//! | files, each {number u64, length u64, 1 for a log, else 0: u8} | u32 and these |
+//! | files, each {number u64, length u64, kind u8} | u32 and these |
 //! | buckets | u32 and these |
 //!
+//! The kind is 1 for a log and 0 for a sorted file. If that has a dictionary, it is 2, followed by the size of one copy (u32).
 //! Buckets stand in the order of their names; their numbers differ, and are less than the next one.
 //! A bucket is {number u32, name, greatest key, runs u32}, the growing one first; a run is {parts u32}; a part is
 //! {file u64, offset u64 and bytes u32 of its index, pairs u32, bytes of keys and values u64, bytes of its blocks
@@ -19,7 +20,7 @@
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 use bytes::Bytes;
 
-use crate::content::part::Extent;
+use crate::content::index::Extent;
 use crate::format::wire::{Reader, put_counted, put_u32, put_u64};
 
 #[cfg(test)]
@@ -43,6 +44,8 @@ pub(crate) struct State {
     pub(crate) next_file: u64,
     pub(crate) next_bucket: u32,
     pub(crate) clean_end: CleanEnd,
+    /// The logs before this one do not shrink with a dictionary. It is stored as the block's item count.
+    pub(crate) untested_from: u32,
     pub(crate) files: Vec<FileState>,
     pub(crate) buckets: Vec<BucketState>,
 }
@@ -52,6 +55,15 @@ pub(crate) struct FileState {
     pub(crate) number: u64,
     pub(crate) len: u64,
     pub(crate) is_log: bool,
+    /// The size of each copy of its dictionary, or 0.
+    pub(crate) dictionary_span: u32,
+}
+
+impl FileState {
+    /// The length without the dictionaries, which are neither records nor dead space.
+    pub(crate) fn data_len(&self) -> u64 {
+        self.len.saturating_sub(2 * u64::from(self.dictionary_span))
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -83,6 +95,10 @@ fn put_len(out: &mut Vec<u8>, len: usize) {
 }
 
 impl State {
+    pub(crate) fn has_dictionaries(&self) -> bool {
+        self.files.iter().any(|file| file.dictionary_span > 0)
+    }
+
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {
         put_u64(out, self.replay_from);
         put_u64(out, self.next_file);
@@ -94,7 +110,12 @@ impl State {
         for file in &self.files {
             put_u64(out, file.number);
             put_u64(out, file.len);
-            out.push(u8::from(file.is_log));
+            if file.dictionary_span > 0 {
+                out.push(2);
+                put_u32(out, file.dictionary_span);
+            } else {
+                out.push(u8::from(file.is_log));
+            }
         }
         put_len(out, self.buckets.len());
         for bucket in &self.buckets {
@@ -129,10 +150,12 @@ impl State {
             return None;
         }
         for _ in 0..body.u32()? {
+            let (number, len, kind) = (body.u64()?, body.u64()?, body.u8()?);
             state.files.push(FileState {
-                number: body.u64()?,
-                len: body.u64()?,
-                is_log: body.u8()? == 1,
+                number,
+                len,
+                is_log: kind == 1,
+                dictionary_span: if kind == 2 { body.u32()? } else { 0 },
             });
         }
         for _ in 0..body.u32()? {

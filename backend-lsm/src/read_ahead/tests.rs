@@ -82,6 +82,29 @@ fn spaced_lookups_read_only_their_pages() {
 }
 
 #[test]
+fn cold_lookups_wait_once_each() {
+    /// A request is in flight until the first access waits for it.
+    #[derive(Default)]
+    struct Slow(Cell<bool>, Cell<usize>);
+    impl Pages for Slow {
+        fn waits_for_disk(&self, _: usize) -> bool {
+            self.1.set(self.1.get() + usize::from(!self.0.take()));
+            true
+        }
+
+        fn will_need(&self, _: Range<usize>) {
+            self.0.set(true);
+        }
+    }
+    let disk = Slow::default();
+    for cell in (0..CELLS).step_by(10) {
+        load(&disk, cell * CELL..(cell + 1) * CELL);
+        disk.0.set(false);
+    }
+    assert_eq!(disk.1.get(), 1, "waits before the cell was requested");
+}
+
+#[test]
 fn a_large_value_is_one_request() {
     let disk = Disk::default();
     load(&disk, 100..1 << 20);

@@ -5,17 +5,18 @@
 //! block. A block's checksum covers its position, so a copy inside a value never matches.
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use varve_backend::{Error, Result, Stamp};
 use varve_vfs::{DynFs, OpenOptions};
 
 use crate::file::DataFile;
-use crate::format::block::{ALIGN, HEADER_LEN, Header, Kind, Place, verify};
+use crate::format::block::{ALIGN, Encoding, HEADER_LEN, Header, Kind};
 use crate::format::packed::unpack;
 use crate::format::pairs::Pairs;
-use crate::log::{FORMAT, Head, Record};
+use crate::format::values::{Dictionary, Stored};
+use crate::log::{Format, Head, Record};
 
 /// Bytes read at a time while searching for a block.
 const WINDOW: u64 = 4096;
@@ -48,6 +49,7 @@ pub(super) struct ScannedFile {
     pub(super) data: DataFile,
     /// In file order. Trailing zeros are preallocated space and are left out.
     pub(super) extents: Vec<Extent>,
+    dictionary: OnceLock<Option<Dictionary>>,
 }
 
 impl ScannedFile {
@@ -59,6 +61,7 @@ impl ScannedFile {
         let mut file = Self {
             data: DataFile::new(number, path, &handle, len, None)?,
             extents: Vec::new(),
+            dictionary: OnceLock::new(),
         };
         let mut offset = 0;
         while offset < len {
@@ -77,13 +80,8 @@ impl ScannedFile {
         Ok(file)
     }
 
-    fn position(&self, offset: u64) -> Place {
-        let file = self.data.number;
-        Place { file, offset }
-    }
-
     fn block_at(&self, offset: u64, bytes: &[u8]) -> Option<Block> {
-        let header = Header::read(bytes, self.position(offset))?;
+        let header = Header::read(bytes, self.data.place(offset))?;
         Some(Block { offset, header })
     }
 
@@ -122,11 +120,7 @@ impl ScannedFile {
     /// Reads a block and verifies its checksum.
     pub(super) fn read(&self, block: &Block) -> Result<Record<'_>> {
         let bytes = self.data.read(block.offset, block.header.block_len())?;
-        verify(&bytes, self.position(block.offset)).map_err(|(found, expected)| {
-            let (expected, found) = (format!("{expected:#010x}"), format!("{found:#010x}"));
-            self.data
-                .corrupt(block.offset, "block checksum", expected, found)
-        })?;
+        self.data.verify(&bytes, block.offset, "block checksum")?;
         Ok(Record::new(block.header, block.offset, bytes))
     }
 
@@ -134,7 +128,7 @@ impl ScannedFile {
     pub(super) fn pairs(&self, block: &Block) -> Result<Vec<(Bytes, Bytes)>> {
         let record = self.read(block)?;
         let decode = || {
-            let body = if block.header.is_packed {
+            let body = if block.header.encoding == Encoding::Packed {
                 unpack(record.body())?
             } else {
                 Bytes::copy_from_slice(record.body())
@@ -142,11 +136,28 @@ impl ScannedFile {
             let pairs = Pairs::new(&body, block.header.count)?;
             let pair = |index| {
                 let pair = pairs.get(index)?;
-                Some((body.slice_ref(pair.key), body.slice_ref(pair.value)))
+                let value = match Stored::new(pair.value, block.header.encoding)? {
+                    Stored::Plain(value) => body.slice_ref(value),
+                    stored @ Stored::Compressed { .. } => {
+                        let mut value = Vec::new();
+                        self.dictionary()?.decode(stored, &mut value)?;
+                        value.into()
+                    }
+                };
+                Some((body.slice_ref(pair.key), value))
             };
             (0..pairs.len()).map(pair).collect::<Option<Vec<_>>>()
         };
         decode().ok_or_else(|| self.malformed(block))
+    }
+
+    /// The first intact copy of the dictionary.
+    fn dictionary(&self) -> Option<&Dictionary> {
+        let load = || {
+            let mut copies = self.blocks().filter(|b| b.header.kind == Kind::Dictionary);
+            copies.find_map(|block| Dictionary::new(self.read(block).ok()?.body()))
+        };
+        self.dictionary.get_or_init(load).as_ref()
     }
 
     /// The file header, or `None` if it is corrupt. Fails on an unsupported format version.
@@ -156,12 +167,8 @@ impl ScannedFile {
         let Some(record) = first.and_then(|block| self.read(block).ok()) else {
             return Ok(None);
         };
-        if record.header.count != FORMAT {
-            return Err(self
-                .data
-                .corrupt(0, "format version", FORMAT, record.header.count));
-        }
-        Ok(Head::decode(record.body()))
+        let format = Format::of(&self.data, &record.header)?;
+        Ok(Head::decode(format, record.body()))
     }
 
     /// The stamp at the end of a log, unless anything but an index follows it.
@@ -172,7 +179,7 @@ impl ScannedFile {
         };
         let record = self.read(last).ok()?;
         match last.header.kind {
-            Kind::Head => Head::decode(record.body())?.stamp,
+            Kind::Head => self.head().ok()??.stamp,
             _ => record.stamp(),
         }
     }

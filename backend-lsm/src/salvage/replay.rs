@@ -134,7 +134,7 @@ impl Replay {
                     };
                 }
             }
-            Kind::Head | Kind::Index | Kind::State | Kind::Dead => {}
+            Kind::Head | Kind::Index | Kind::State | Kind::Dead | Kind::Dictionary => {}
         }
         Ok(())
     }

@@ -48,6 +48,7 @@ pub(crate) struct Prepared {
     bytes: Vec<u8>,
     offset: u64,
     ahead: SyncAhead,
+    searches: u64,
 }
 
 /// The blocks of a commit on their way to the log.
@@ -150,9 +151,11 @@ impl Writer {
             ahead: SyncAhead::new("lsm-sync", SYNC_AHEAD_BYTES),
         };
         change_buckets(batch, &mut next, &mut self.next_bucket, &mut out.blocks);
+        let mut searches = 0;
         for bucket in batch.buckets() {
             if let Some(content) = next.get_mut(bucket.as_bytes()) {
                 let parted = part(batch, bucket, content)?;
+                searches += parted.edit.searches();
                 write(parted, content, store, &mut out)?;
             }
         }
@@ -174,6 +177,7 @@ impl Writer {
             bytes: blocks.finish(),
             offset,
             ahead,
+            searches,
         }))
     }
 
@@ -182,6 +186,7 @@ impl Writer {
         if let Some(log) = &mut self.log {
             let len = log.len;
             log.append(&prepared.bytes, prepared.offset)?;
+            log.searches += prepared.searches;
             // The system tells of a failed write once: to these syncs or to the last one.
             let ahead = prepared.ahead.join();
             ahead.map_err(|e| Error::io("sync", &log.data.path, e))?;
@@ -218,6 +223,7 @@ impl Writer {
             previous: log.number(),
             previous_commits: log.commits,
             stamp: store.newest().buckets.stamp,
+            ..Head::default()
         };
         let options = &store.options;
         let capacity = options.segment_bytes.max(bytes + 4096);

@@ -67,13 +67,49 @@ fn sample() -> &'static Vec<(String, Vec<u8>)> {
             .for_each(|n| thin.delete(KEY, revision(n).to_vec().into()));
         db.commit(&thin).expect("a healthy disk");
         drop(db);
-        let names = fs.read_dir(DB.as_ref()).expect("it is there");
-        let files = names.into_iter().filter(|name| name != "lock").map(|name| {
-            let bytes = fs.read(&Path::new(DB).join(&name)).expect("it is there");
-            (name, bytes)
-        });
-        files.collect()
+        files(&fs)
     })
+}
+
+/// Files of a store with a dictionary, compressed and plain values, and marks of dead pairs.
+fn sample_with_dictionary() -> &'static Vec<(String, Vec<u8>)> {
+    static FILES: OnceLock<Vec<(String, Vec<u8>)>> = OnceLock::new();
+    FILES.get_or_init(|| {
+        let fs = SimFs::new();
+        let db = LsmEngine::open_with_dictionaries(fs.shared(), DB, options());
+        let (db, mut rows) = (db.expect("a fresh disk"), Batch::new());
+        for n in 0..40_u64 {
+            let words = (0..n % 8 * 9).map(|at| format!("field {} is {}, ", at % 7, n * at % 11));
+            rows.put(
+                KEY,
+                revision(n).to_vec().into(),
+                words.collect::<String>().into(),
+            );
+        }
+        db.commit(&rows).expect("a healthy disk");
+        db.commit(&batch(40, 41, 6000)).expect("a healthy disk");
+        db.maintain().expect("a healthy disk");
+        let mut thin = Batch::new();
+        // Too little is left for another dictionary, whose training would take most of the time.
+        (16..28).for_each(|n| thin.delete(KEY, revision(n).to_vec().into()));
+        db.commit(&thin).expect("a healthy disk");
+        drop(db);
+        let files = files(&fs);
+        assert!(
+            files.iter().any(|(_, bytes)| bytes[12] == 2),
+            "no dictionary"
+        );
+        files
+    })
+}
+
+fn files(fs: &SimFs) -> Vec<(String, Vec<u8>)> {
+    let names = fs.read_dir(DB.as_ref()).expect("it is there");
+    let files = names.into_iter().filter(|name| name != "lock").map(|name| {
+        let bytes = fs.read(&Path::new(DB).join(&name)).expect("it is there");
+        (name, bytes)
+    });
+    files.collect()
 }
 
 /// The number in the name of a file; the manifest has 0.
@@ -83,7 +119,7 @@ fn number(name: &str) -> u64 {
 }
 
 /// Makes the checksums right of all blocks that follow each other from the beginning (`docs/formats/lsm.md`).
-fn seal(file: u64, bytes: &mut [u8]) {
+pub(crate) fn seal(file: u64, bytes: &mut [u8]) {
     let mut at = 0;
     while let Some(head) = bytes.get(at..at + 24) {
         let len = u32::from_le_bytes([head[8], head[9], head[10], head[11]]);
@@ -104,8 +140,7 @@ fn seal(file: u64, bytes: &mut [u8]) {
 }
 
 /// Files as the input has them. It is a row of {file and what to do, place u16, byte}.
-fn changed(input: &[u8]) -> Vec<(String, Vec<u8>)> {
-    let mut files = sample().clone();
+fn changed(mut files: Vec<(String, Vec<u8>)>, input: &[u8]) -> Vec<(String, Vec<u8>)> {
     let count = files.len();
     for edit in input.chunks_exact(4) {
         let (what, at) = (edit[0], usize::from(u16::from_le_bytes([edit[1], edit[2]])));
@@ -164,10 +199,15 @@ fn salvage(fs: &SimFs) {
 
 /// Everything one can do with a store; with one to three bytes behind the last edit only a part of it, so that more
 /// inputs get their turn. Returns whether it opened.
-pub(crate) fn try_store(input: &[u8]) -> bool {
+pub(crate) fn try_store(has_dictionary: bool, input: &[u8]) -> bool {
+    let sample = if has_dictionary {
+        sample_with_dictionary()
+    } else {
+        sample()
+    };
     let fs = SimFs::new();
     fs.create_dir_all(DB.as_ref(), 0o700).expect("a fresh disk");
-    for (name, bytes) in changed(input) {
+    for (name, bytes) in changed(sample.clone(), input) {
         let file = fs.open(&Path::new(DB).join(name), OpenOptions::create_new());
         let file = file.expect("a fresh disk");
         file.write_all_at(&bytes, 0).expect("a fresh disk");

@@ -1,6 +1,6 @@
-//! A store that version 1 of the format wrote opens as it was.
+//! Stores of each format version open as they were.
 //!
-//! `tests/data/v1` was written by [`write`] on the day when that version was made, and is never written again. For the next version:
+//! `tests/data/v1` and `v2` were written on the day when their version was made, and are never written again. For the next version:
 //! `VARVE_LSM_GOLDEN_OUT=DIR cargo test -p varve-backend-lsm --test it golden`.
 use std::path::Path;
 
@@ -8,7 +8,7 @@ use varve_backend::{Batch, Engine, MemoryEngine};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_vfs::SimFs;
 
-use crate::common::{KEY, LEASE, META, content, revision, revisions, tiny};
+use crate::common::{KEY, LEASE, META, content, orders, revision, revisions, tiny};
 
 const DB: &str = "/db";
 
@@ -48,29 +48,50 @@ fn options() -> LsmOptions {
     }
 }
 
+/// A sorted file with a dictionary follows those of version 1.
+fn batches_v2() -> Vec<Batch> {
+    let mut last = revisions(280, 281, 6000);
+    last.delete(KEY, revision(210));
+    batches()
+        .into_iter()
+        .chain([orders(200, 280), last])
+        .collect()
+}
+
 fn write(fs: &SimFs) {
-    let db = LsmEngine::open(fs.shared(), DB, options()).unwrap();
-    for (n, batch) in batches().iter().enumerate() {
+    let db = LsmEngine::open_with_dictionaries(fs.shared(), DB, options()).unwrap();
+    for (n, batch) in batches_v2().iter().enumerate() {
         db.commit(batch).unwrap();
         if n == 12 {
-            db.reclaim().unwrap(); // writes a compressed file
+            db.reclaim().unwrap(); // writes compressed blocks
         }
     }
+    db.maintain().unwrap();
+    assert_eq!(crate::dictionaries::version(fs), 2);
 }
 
 #[test]
 fn a_store_of_version_1_opens_as_it_was() {
+    assert_opens("tests/data/v1", &batches());
+}
+
+#[test]
+fn a_store_of_version_2_opens_as_it_was() {
     if let Some(out) = std::env::var_os("VARVE_LSM_GOLDEN_OUT") {
         let fs = SimFs::new();
         write(&fs);
         fs.dump_dir(DB.as_ref(), Path::new(&out)).unwrap();
     }
+    assert_opens("tests/data/v2", &batches_v2());
+}
+
+fn assert_opens(dir: &str, batches: &[Batch]) {
     let model = MemoryEngine::new();
-    for batch in &batches() {
+    for batch in batches {
         model.commit(batch).unwrap();
     }
     let want = content(&*model.snapshot().unwrap()).unwrap();
-    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/data/v1");
+    let data = Path::new(env!("CARGO_MANIFEST_DIR")).join(dir);
     for read_only in [true, false] {
         let fs = SimFs::new();
         fs.load_dir(&data, DB.as_ref()).unwrap();

@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use varve_backend::{Batch, Engine as _};
+use varve_backend::{Batch, Engine as _, Error};
 use varve_backend_lsm::LsmOptions;
 use varve_vfs::SimFs;
 
@@ -38,8 +38,46 @@ fn a_lookup_decompresses_only_a_few_rows() {
 }
 
 #[test]
+fn an_index_beyond_the_memory_limit_is_verified_on_every_use() {
+    const ROWS: u64 = 1500;
+    let options = LsmOptions {
+        segment_bytes: 4 << 20,
+        ..tiny()
+    };
+    let disk = SimFs::new();
+    let db = open(&disk.shared(), "/db".as_ref(), options);
+    db.set_row_cache_limit(0);
+    db.commit(&revisions(0, ROWS, 1300)).unwrap();
+    db.prepare_reopening();
+    let (snapshot, log) = (db.snapshot().unwrap(), "/db/0000000000000001.log".as_ref());
+    let failures = || {
+        let found = (0..ROWS).step_by(10).map(|n| {
+            let value = snapshot.get(KEY, &revision(n))?.unwrap();
+            assert_eq!(value[..8], n.to_be_bytes());
+            varve_backend::Result::Ok(())
+        });
+        found
+            .filter(|found| found.as_ref().is_err_and(Error::is_corruption))
+            .count()
+    };
+    assert_eq!(failures(), 0);
+    assert!(db.check().is_sound());
+    // The index has 24 bytes for each of 375 cells, in three pages.
+    let len = db.segments()[0].bytes;
+    for offset in (len - 9000..len - 8).step_by(499) {
+        disk.spoil(log, offset).unwrap();
+        assert!((45..60).contains(&failures()), "{offset}: {}", failures());
+        disk.repair();
+    }
+    db.set_row_cache_limit(1 << 20);
+    assert_eq!(failures(), 0);
+    disk.spoil(log, len - 100).unwrap();
+    assert_eq!(failures(), 0, "the pages are cached");
+}
+
+#[test]
 fn concurrent_lookups_agree_with_the_model_at_the_row_cache_limit() {
-    const LIMIT: usize = 4000;
+    const LIMIT: usize = 20_000;
     let db = open(&SimFs::new().shared(), "/db".as_ref(), tiny());
     db.set_row_cache_limit(LIMIT);
     let (mut model, mut numbers) = (BTreeMap::new(), Numbers(1));

@@ -13,10 +13,12 @@ mod conformance;
 mod crash;
 mod damage;
 mod defaults;
+mod dictionaries;
 mod golden;
 mod lookups;
 mod model;
 mod mutations;
+mod opening;
 mod salvage;
 #[cfg(feature = "seeded-bugs")]
 mod seeded;

@@ -3,10 +3,12 @@ use std::path::Path;
 
 use bytes::Bytes;
 use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
-use varve_backend_lsm::LsmOptions;
+use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_vfs::{DynFs, SimFs};
 
-use crate::common::{KEY, LEASE, META, Numbers, open, real, revision, tiny};
+use crate::common::{
+    KEY, LEASE, META, Numbers, open, open_with_dictionaries, real, revision, tiny,
+};
 
 /// Says how many operations to run instead of what is quick enough for every day.
 const OPERATIONS: &str = "VARVE_LSM_OPERATIONS";
@@ -111,13 +113,17 @@ fn compare(ours: &dyn Snapshot, theirs: &dyn Snapshot, numbers: &mut Numbers, wh
 }
 
 pub(crate) fn agree(fs: &DynFs, dir: &Path, options: &LsmOptions, seed: u64, operations: u64) {
+    agree_with(&|| open(fs, dir, options.clone()), seed, operations);
+}
+
+fn agree_with(open: &dyn Fn() -> LsmEngine, seed: u64, operations: u64) {
     let mut work = Work {
         numbers: Numbers(seed),
         next: 1,
         operations: 0,
     };
     let model = MemoryEngine::new();
-    let mut db = open(fs, dir, options.clone());
+    let mut db = open();
     let mut held = Vec::new();
     let mut round = 0;
     while work.operations < operations {
@@ -152,7 +158,7 @@ pub(crate) fn agree(fs: &DynFs, dir: &Path, options: &LsmOptions, seed: u64, ope
                     db.close().unwrap();
                 }
                 drop(db);
-                db = open(fs, dir, options.clone());
+                db = open();
                 let (ours, theirs) = (db.snapshot().unwrap(), model.snapshot().unwrap());
                 compare(
                     &*ours,
@@ -161,6 +167,7 @@ pub(crate) fn agree(fs: &DynFs, dir: &Path, options: &LsmOptions, seed: u64, ope
                     &format!("{what}, reopened"),
                 );
             }
+            22 => db.maintain().unwrap(),
             _ => {}
         }
     }
@@ -199,6 +206,29 @@ fn random_commits_agree_with_the_model_in_larger_files() {
     };
     let fs = SimFs::new().shared();
     agree(&fs, "/db".as_ref(), &options, 21, operations(40_000));
+}
+
+/// Without a row cache, every lookup also reads its index page from the file.
+#[test]
+fn random_commits_agree_with_the_model_with_dictionaries() {
+    let options = LsmOptions {
+        segment_bytes: 64 << 10,
+        ..tiny()
+    };
+    for (seed, limit) in [(31, 0), (32, 1 << 20)] {
+        let disk = SimFs::new();
+        let has_dictionaries = std::cell::Cell::new(false);
+        let open = || {
+            let db = open_with_dictionaries(&disk.shared(), "/db".as_ref(), options.clone());
+            db.set_row_cache_limit(limit);
+            has_dictionaries
+                .set(has_dictionaries.get() || crate::dictionaries::version(&disk) == 2);
+            db
+        };
+        agree_with(&open, seed, operations(15_000));
+        drop(open());
+        assert!(has_dictionaries.get());
+    }
 }
 
 #[test]

@@ -1,5 +1,5 @@
 //! Any bytes in the files of a log-structured store: opening, reading, checking, writing and copying end, without a
-//! panic. What an input means is in the file that the engine's own tests share.
+//! panic. The first byte selects the format version, and the file that the engine's own tests share explains the rest.
 #![no_main]
 use libfuzzer_sys::fuzz_target;
 
@@ -7,5 +7,7 @@ use libfuzzer_sys::fuzz_target;
 mod any_bytes;
 
 fuzz_target!(|data: &[u8]| {
-    any_bytes::try_store(data);
+    if let [version, edits @ ..] = data {
+        any_bytes::try_store(version % 2 == 1, edits);
+    }
 });

@@ -6,11 +6,13 @@ use varve_backend::Result;
 
 use super::search::CellSearch;
 use super::{Block, Group, Part};
+use crate::content::index::Finder;
 use crate::content::row_cache::CachedRows;
 use crate::content::rows::{BlockStart, CellRows, Row, fingerprint};
 use crate::file::{Buf, DataFile};
-use crate::format::block::HEADER_LEN;
+use crate::format::block::{Encoding, HEADER_LEN};
 use crate::format::cells::Spot;
+use crate::format::values::Stored;
 use crate::format::wire::u16_at;
 use crate::read_ahead::Pattern;
 
@@ -47,7 +49,9 @@ pub(crate) struct Hit<'a> {
     /// Bytes of key and value.
     pub(crate) raw_bytes: u64,
     value: Buf<'a>,
-    /// The value's offset in the file, unless it is compressed.
+    /// Whether `value` must be decompressed.
+    is_compressed: bool,
+    /// The value's offset in the file, unless its block is compressed.
     offset: u64,
     /// Its block, if that was verified in full.
     block: Option<Block<'a>>,
@@ -62,40 +66,38 @@ pub(crate) enum Probe<'a> {
 }
 
 impl Part {
-    fn search<'a>(&'a self, key: &'a [u8]) -> Result<CellSearch<'a>> {
-        let index = self.index()?;
-        let (cells, base) = index.cells_for(key);
-        let first_key = if base == 0 {
-            &self.first
-        } else {
-            &index.recent_from
-        };
-        Ok(CellSearch::new(cells, base, first_key, key))
-    }
-
     /// The cell that has the key, if this part does.
     pub(crate) fn cell_for(&self, key: &[u8]) -> Result<usize> {
-        let mut search = self.search(key)?;
+        let index = self.index()?;
+        let mut search = CellSearch::new(&index, &self.first, key)?;
         while let Some(cell) = search.next_probe() {
-            self.narrow(&mut search, cell, Pattern::Point)?;
+            self.narrow(&index, &mut search, cell, Pattern::Point)?;
         }
         Ok(search.best())
     }
 
     /// The cell that a lookup would read first, if any.
     pub(crate) fn likely_cell(&self, key: &[u8]) -> Option<Spot> {
-        let search = self.may_contain(key).then(|| self.search(key))?.ok()?;
-        let index = self.index.get()?;
-        let cell = index.old.by_tail(key).or_else(|| search.next_probe());
-        index.spot(cell.unwrap_or(search.best()))
+        let index = self.may_contain(key).then(|| self.index())?.ok()?;
+        let cell = index.by_tail(key).ok()?.or_else(|| {
+            let search = CellSearch::new(&index, &self.first, key).ok()?;
+            Some(search.next_probe().unwrap_or(search.best()))
+        });
+        index.spot(cell?).ok()?
     }
 
     /// Reports a cell's first key to the search, and returns whether the cell can hold the key.
-    fn narrow(&self, search: &mut CellSearch<'_>, cell: usize, pattern: Pattern) -> Result<bool> {
-        if let Some(rows) = self.cell_rows(cell, pattern) {
-            return Ok(search.report(cell, Some(&rows.first_key)));
+    fn narrow(
+        &self,
+        index: &Finder<'_>,
+        search: &mut CellSearch<'_>,
+        cell: usize,
+        pattern: Pattern,
+    ) -> Result<bool> {
+        if let Some(rows) = self.cell_rows(index, cell, pattern) {
+            return Ok(search.report(cell, Some(rows.first_key())));
         }
-        let block = match self.index()?.spot(cell) {
+        let block = match index.spot(cell)? {
             Some(spot) => Group::new(self, spot, pattern)?.next()?,
             None => None,
         };
@@ -109,35 +111,44 @@ impl Part {
 
     /// Looks in each probed cell at once. Proving that a cell is the right one would read its neighbor too.
     fn find_in_cells(&self, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
-        if let Some(cell) = self.index()?.old.by_tail(key)
-            && let Some(hit) = self.find_in_cell(cell, key, access)?
+        let index = self.index()?;
+        let likeliest = index.by_tail(key)?;
+        if let Some(cell) = likeliest
+            && let Some(hit) = self.find_in_cell(&index, cell, key, access)?
         {
             return Ok(Some(hit));
         }
-        let mut search = self.search(key)?;
+        let mut search = CellSearch::new(&index, &self.first, key)?;
         let first = search.best();
         while let Some(cell) = search.next_probe() {
-            if self.narrow(&mut search, cell, access.pattern())?
-                && let Some(hit) = self.find_in_cell(cell, key, access)?
+            if self.narrow(&index, &mut search, cell, access.pattern())?
+                && likeliest != Some(cell)
+                && let Some(hit) = self.find_in_cell(&index, cell, key, access)?
             {
                 return Ok(Some(hit));
             }
         }
-        if search.best() == first {
-            return self.find_in_cell(first, key, access);
+        if search.best() == first && likeliest != Some(first) {
+            return self.find_in_cell(&index, first, key, access);
         }
         Ok(None)
     }
 
-    fn find_in_cell(&self, cell: usize, key: &[u8], access: Access) -> Result<Option<Hit<'_>>> {
+    fn find_in_cell(
+        &self,
+        index: &Finder<'_>,
+        cell: usize,
+        key: &[u8],
+        access: Access,
+    ) -> Result<Option<Hit<'_>>> {
         let rows = match access {
-            Access::Row | Access::Rows => self.cell_rows(cell, access.pattern()),
+            Access::Row | Access::Rows => self.cell_rows(index, cell, access.pattern()),
             Access::Block => None,
         };
         match rows.map(|rows| self.probe_rows(cell, &rows, key)) {
             Some(Probe::Found(hit)) => Ok(Some(hit)),
             Some(Probe::Missing) => Ok(None),
-            Some(Probe::Unknown) | None => self.search_blocks(cell, key, access.pattern()),
+            Some(Probe::Unknown) | None => self.search_blocks(index, cell, key, access.pattern()),
         }
     }
 
@@ -154,15 +165,16 @@ impl Part {
                 .min(u32::try_from(self.file.len()).unwrap_or(u32::MAX))
                 as usize;
             let cells = self.cell_count()?;
-            self.filter
-                .extend(keys, cells, |cell, add| self.visit_keys(cell, add));
+            let visit = |cell, add: &mut dyn FnMut(&[u8])| self.visit_keys(cell, add);
+            self.filter.extend(&self.cache.rows, keys, cells, visit);
         }
         Ok(hit)
     }
 
     /// `None` if the cell is corrupt.
     fn visit_keys(&self, cell: usize, visit: &mut dyn FnMut(&[u8])) -> Option<()> {
-        self.visit_blocks(self.index.get()?.spot(cell)?, Pattern::Point, |block| {
+        let spot = self.index().ok()?.spot(cell).ok()??;
+        self.visit_blocks(spot, Pattern::Point, |block| {
             let pairs = block.pairs()?;
             (0..pairs.len()).try_for_each(|at| pairs.key(at).map(&mut *visit))
         })
@@ -184,6 +196,17 @@ impl Part {
         Some(())
     }
 
+    /// Starts loading the row that probably has the key into the CPU cache, and returns its cell. Needs the row cache.
+    pub(crate) fn prefetch_row(&self, key: &[u8]) -> Option<usize> {
+        let index = self.index.get().filter(|_| self.filter.may_contain(key))?;
+        let cell = index.finder().last_up_to(key).ok()??;
+        let rows = self.rows.get(cell)?;
+        let row = rows.row(rows.candidate(fingerprint(key), 0)?)?;
+        self.file
+            .prefetch(rows.spot.offset + u64::from(row.start), row.len.into());
+        Some(cell)
+    }
+
     /// Looks for the key in one cell, without reading its blocks.
     pub(crate) fn probe(&self, cell: usize, key: &[u8]) -> Probe<'_> {
         match self.rows.get(cell) {
@@ -194,11 +217,12 @@ impl Part {
     }
 
     fn probe_rows(&self, cell: usize, rows: &CellRows, key: &[u8]) -> Probe<'_> {
-        for at in rows.candidates(key) {
+        let (wanted, mut from) = (fingerprint(key), 0);
+        while let Some(at) = rows.candidate(wanted, from) {
             match self.read_row(cell, rows, at, key) {
                 None => return Probe::Unknown,
                 Some(Some(hit)) => return Probe::Found(hit),
-                Some(None) => {}
+                Some(None) => from = at + 1,
             }
         }
         Probe::Missing
@@ -213,11 +237,11 @@ impl Part {
         at: usize,
         key: &[u8],
     ) -> Option<Option<Hit<'_>>> {
-        let spot = self.index.get()?.spot(cell)?;
+        let spot = rows.spot;
         let ordinal = spot.ordinal.checked_add(u32::try_from(at).ok()?)?;
-        let Some(row) = rows.rows.get(at) else {
+        let Some(row) = rows.row(at) else {
             return self
-                .read_from_block(cell, rows.block_of(spot, at), ordinal, key)
+                .read_from_block(cell, rows.block_of(at), ordinal, key)
                 .map(Some);
         };
         let offset = spot.offset + u64::from(row.start);
@@ -227,14 +251,14 @@ impl Part {
         if crc32fast::hash(&bytes) != row.checksum {
             return None;
         }
-        Some(is_match.then(|| Hit {
-            cell,
-            ordinal,
-            raw_bytes: (bytes.len() - KEY_LEN_BYTES) as u64,
-            value: bytes.slice(value_start..bytes.len()),
-            offset: offset + value_start as u64,
-            block: None,
-        }))
+        if !is_match {
+            return Some(None);
+        }
+        let (value, offset) = (
+            bytes.slice(value_start..bytes.len()),
+            offset + value_start as u64,
+        );
+        Hit::new((cell, ordinal), key.len(), value, offset, rows.encoding).map(Some)
     }
 
     /// Reads only the block with record `ordinal`. `None` if that record is unreadable or has another key.
@@ -253,19 +277,25 @@ impl Part {
         (block.pairs()?.key(at)? == key).then(|| Hit::in_block(cell, block, at))?
     }
 
-    fn search_blocks(&self, cell: usize, key: &[u8], pattern: Pattern) -> Result<Option<Hit<'_>>> {
-        let index = self.index()?;
-        let Some(spot) = index.spot(cell) else {
+    fn search_blocks(
+        &self,
+        index: &Finder<'_>,
+        cell: usize,
+        key: &[u8],
+        pattern: Pattern,
+    ) -> Result<Option<Hit<'_>>> {
+        let Some(spot) = index.spot(cell)? else {
             return Ok(None);
         };
         let mut group = Group::new(self, spot, pattern)?;
         while let Some(block) = group.next()? {
             let pairs = block.pairs().ok_or_else(|| self.malformed(&block))?;
             let guess = index.guess(key, cell, pairs.len(), &self.last);
-            let place = pairs.search(key, guess);
+            let place = pairs.search(key, guess.unwrap_or(0));
             match place.ok_or_else(|| self.malformed(&block))? {
                 Ok(at) => {
-                    pairs.get(at).ok_or_else(|| self.malformed(&block))?;
+                    let size = pairs.get(at).and_then(|pair| block.raw_bytes(&pair));
+                    size.ok_or_else(|| self.malformed(&block))?;
                     return Ok(Hit::in_block(cell, block, at));
                 }
                 // In a later block of the cell, if anywhere.
@@ -277,21 +307,24 @@ impl Part {
     }
 
     /// `None` if the cell can still grow or is corrupt, or if the cache does not admit it.
-    fn cell_rows(&self, cell: usize, pattern: Pattern) -> Option<CachedRows<'_>> {
+    fn cell_rows(
+        &self,
+        index: &Finder<'_>,
+        cell: usize,
+        pattern: Pattern,
+    ) -> Option<CachedRows<'_>> {
         self.rows.get(cell).or_else(|| {
-            let index = self.index.get()?;
-            let is_complete = self.extent().is_some() || index.spot(cell + 1).is_some();
-            let spot = index
-                .spot(cell)
-                .filter(|_| is_complete && self.cache.rows.admits())?;
-            self.rows.insert(cell, self.summarize(spot, pattern)?)
+            let is_complete = self.extent().is_some() || cell + 1 < index.len();
+            let spot = (is_complete && self.cache.rows.admits()).then(|| index.spot(cell))?;
+            self.rows
+                .insert(cell, self.summarize(spot.ok()??, pattern)?)
         })
     }
 
     #[inline(never)]
     fn summarize(&self, spot: Spot, pattern: Pattern) -> Option<CellRows> {
         let (mut first_key, mut fingerprints, mut rows) = (None, Vec::new(), Vec::new());
-        let mut blocks = Vec::new();
+        let (mut blocks, mut encoding) = (Vec::new(), None);
         self.visit_blocks(spot, pattern, |block| {
             let pairs = block.pairs()?;
             if let Ok(offset) = u16::try_from(block.offset - spot.offset)
@@ -300,14 +333,16 @@ impl Part {
                 blocks.push(BlockStart { offset, row });
             }
             let body_start = usize::try_from(block.offset - spot.offset).ok()? + HEADER_LEN;
-            fingerprints.reserve_exact(pairs.len());
-            rows.reserve_exact(pairs.len());
+            let has_rows = block.encoding != Encoding::Packed
+                && *encoding.get_or_insert(block.encoding) == block.encoding;
+            fingerprints.reserve(pairs.len());
+            rows.reserve(pairs.len());
             for at in 0..pairs.len() {
                 let pair = pairs.get(at)?;
-                first_key.get_or_insert_with(|| pair.key.into());
+                first_key.get_or_insert_with(|| pair.key.to_vec());
                 fingerprints.push(fingerprint(pair.key));
                 let start = pair.at.start - pair.key.len() - KEY_LEN_BYTES;
-                if !block.is_packed
+                if has_rows
                     && let Ok(len) = u16::try_from(pair.at.end - start)
                     && let Ok(start_in_cell) = u16::try_from(body_start + start)
                 {
@@ -320,31 +355,59 @@ impl Part {
             }
             Some(())
         })?;
-        if rows.len() < fingerprints.len() {
-            rows.clear();
-        } else {
-            blocks.clear();
+        match encoding.filter(|_| rows.len() == fingerprints.len()) {
+            Some(encoding) => CellRows::of_rows(spot, &first_key?, &fingerprints, &rows, encoding),
+            None => CellRows::of_blocks(spot, &first_key?, &fingerprints, &blocks),
         }
-        Some(CellRows {
-            first_key: first_key?,
-            fingerprints: fingerprints.into(),
-            rows: rows.into(),
-            blocks: blocks.into(),
-        })
     }
 }
 
 impl<'a> Hit<'a> {
-    fn in_block(cell: usize, block: Block<'a>, at: usize) -> Option<Self> {
-        let pair = block.pairs()?.get(at)?;
+    /// `None` if the value is malformed.
+    #[inline]
+    fn new(
+        (cell, ordinal): (usize, u32),
+        key_len: usize,
+        value: Buf<'a>,
+        offset: u64,
+        encoding: Encoding,
+    ) -> Option<Self> {
+        let stored = Stored::new(&value, encoding)?;
+        let (len, is_compressed) = (stored.len(), matches!(stored, Stored::Compressed { .. }));
+        let start = if is_compressed { 0 } else { value.len() - len };
         Some(Self {
             cell,
-            ordinal: block.number(at),
-            raw_bytes: pair.raw_bytes(),
-            offset: block.offset + (HEADER_LEN + pair.at.start) as u64,
-            value: block.body.slice(pair.at),
-            block: Some(block),
+            ordinal,
+            raw_bytes: (key_len + len) as u64,
+            value: value.slice(start..value.len()),
+            is_compressed,
+            offset: offset + start as u64,
+            block: None,
         })
+    }
+
+    fn in_block(cell: usize, block: Block<'a>, at: usize) -> Option<Self> {
+        let pair = block.pairs()?.get(at)?;
+        let offset = block.offset + (HEADER_LEN + pair.at.start) as u64;
+        let (position, value) = ((cell, block.number(at)), block.body.slice(pair.at));
+        let hit = Self::new(position, pair.key.len(), value, offset, block.encoding)?;
+        Some(Self {
+            block: Some(block),
+            ..hit
+        })
+    }
+
+    /// The value, if it is stored compressed. [`value`](Self::value) and [`keep`](Self::keep) are for the others.
+    #[inline]
+    pub(crate) fn decompress(&self, part: &Part) -> Result<Option<Bytes>> {
+        if !self.is_compressed {
+            return Ok(None);
+        }
+        let stored = Stored::new(&self.value, Encoding::Values);
+        let stored = stored.ok_or_else(|| part.invalid_value(self.offset))?;
+        let mut value = Vec::new();
+        part.decompress(stored, self.offset, &mut value)?;
+        Ok(Some(value.into()))
     }
 
     /// The block that contains the pair, if it was read.
@@ -355,7 +418,7 @@ impl<'a> Hit<'a> {
             count: block.count,
             ordinal: block.ordinal,
             offset: block.offset,
-            is_packed: block.is_packed,
+            encoding: block.encoding,
         })
     }
 

@@ -5,7 +5,10 @@
 //! and record numbers that it knows. Other keys, and counters that do not converge, are bisected.
 use std::ops::Range;
 
-use crate::format::cells::{Cells, head};
+use varve_backend::Result;
+
+use crate::content::index::Finder;
+use crate::format::cells::head;
 
 /// The search bisects after this many probes.
 const MAX_INTERPOLATIONS: u32 = 6;
@@ -20,9 +23,7 @@ struct Point {
 /// Finds the last cell whose first key is not greater than `key`. The result never depends on the guesses.
 #[derive(Debug)]
 pub(super) struct CellSearch<'a> {
-    cells: &'a Cells,
-    /// The part's number for the first of `cells`.
-    base: usize,
+    cells: &'a Finder<'a>,
     key: &'a [u8],
     /// The result is one of these cells, or the one before them.
     unprobed: Range<usize>,
@@ -32,12 +33,11 @@ pub(super) struct CellSearch<'a> {
 }
 
 impl<'a> CellSearch<'a> {
-    /// `first_key` is that of the first of `cells`.
-    pub(super) fn new(cells: &'a Cells, base: usize, first_key: &[u8], key: &'a [u8]) -> Self {
-        let candidates = cells.candidates(key);
+    /// `first_key` is that of the part.
+    pub(super) fn new(cells: &'a Finder<'a>, first_key: &[u8], key: &'a [u8]) -> Result<Self> {
+        let candidates = cells.candidates(key)?;
         let mut search = Self {
             cells,
-            base,
             key,
             unprobed: candidates.start + 1..candidates.end,
             line: None,
@@ -53,7 +53,7 @@ impl<'a> CellSearch<'a> {
                 [Point { counter, ordinal }, origin]
             });
         }
-        search
+        Ok(search)
     }
 
     /// The last bytes of `other` as a small number, if the bytes before them are those of the key.
@@ -65,7 +65,7 @@ impl<'a> CellSearch<'a> {
     }
 
     fn point(&self, cell: usize, counter: i64) -> Option<Point> {
-        let ordinal = self.cells.spot(cell)?.ordinal.into();
+        let ordinal = self.cells.spot(cell).ok()??.ordinal.into();
         Some(Point { counter, ordinal })
     }
 
@@ -75,10 +75,8 @@ impl<'a> CellSearch<'a> {
             .checked_mul(new.ordinal - old.ordinal)?
             .checked_div(new.counter - old.counter)?;
         let ordinal = new.ordinal.saturating_add(distance).max(0);
-        Some(
-            self.cells
-                .holding(u32::try_from(ordinal).unwrap_or(u32::MAX)),
-        )
+        let ordinal = u32::try_from(ordinal).unwrap_or(u32::MAX);
+        self.cells.holding(ordinal).ok()
     }
 
     /// The cell whose first key to [`report`](Self::report) next, or `None` once the result is known.
@@ -86,13 +84,12 @@ impl<'a> CellSearch<'a> {
         let Range { start, end } = self.unprobed;
         (start < end).then(|| {
             let guess = self.interpolate().unwrap_or(start.midpoint(end));
-            self.base + guess.clamp(start, end - 1)
+            guess.clamp(start, end - 1)
         })
     }
 
     /// Narrows the search, and returns whether `cell` can hold the key. A cell without records has no first key.
     pub(super) fn report(&mut self, cell: usize, first_key: Option<&[u8]>) -> bool {
-        let cell = cell - self.base;
         self.probes += 1;
         let point = first_key.and_then(|key| self.point(cell, self.counter(key)?));
         self.line = self.line.zip(point).map(|([old, new], point)| {
@@ -116,13 +113,14 @@ impl<'a> CellSearch<'a> {
 
     /// The last cell that is known not to start after the key.
     pub(super) const fn best(&self) -> usize {
-        self.base + self.unprobed.start - 1
+        self.unprobed.start - 1
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::content::index::Index;
     use crate::format::cells::Spot;
 
     const ROWS_PER_CELL: usize = 6;
@@ -134,21 +132,20 @@ mod tests {
     /// Checks the result for each key, and returns the cells that 100 lookups read on average.
     fn reads_per_100(keys: &[Vec<u8>]) -> usize {
         let first_key = |cell: usize| &keys[cell * ROWS_PER_CELL][..];
-        let spots = (0..keys.len()).step_by(ROWS_PER_CELL).map(|at| {
-            let (offset, len, ordinal) = (0, 0, u32::try_from(at).unwrap());
-            (
-                &keys[at][..],
-                Spot {
-                    offset,
-                    len,
-                    ordinal,
-                },
-            )
-        });
-        let cells = Cells::of(0, spots);
+        let mut index = Index::default();
+        for at in (0..keys.len()).step_by(ROWS_PER_CELL) {
+            let spot = Spot {
+                offset: at as u64 * 10_000,
+                len: 0,
+                ordinal: u32::try_from(at).unwrap(),
+            };
+            // Without a common prefix, as in the logs of earlier releases.
+            index.push(&[], &keys[at], &keys[at], spot);
+        }
+        let cells = index.finder();
         let mut reads = 0;
         for (at, key) in keys.iter().enumerate() {
-            let mut search = CellSearch::new(&cells, 0, &keys[0], key);
+            let mut search = CellSearch::new(&cells, &keys[0], key).unwrap();
             let mut probes = Vec::new();
             while let Some(cell) = search.next_probe() {
                 probes.push(cell);

@@ -8,71 +8,63 @@ fn spot(offset: u64, len: u32, ordinal: u32) -> Spot {
     }
 }
 
+fn cells(skip: usize, firsts: &[&str]) -> Cells {
+    let mut cells = Cells::new(skip);
+    for (n, key) in (0..).zip(firsts) {
+        cells.push(key.as_bytes(), spot(u64::from(n) * 10_000, 9000, n * 5));
+    }
+    cells
+}
+
 #[test]
 fn small_blocks_share_a_cell() {
     let mut cells = Cells::default();
     cells.push(b"a", spot(100, 1000, 0));
-    cells.push(b"b", spot(1100, 1000, 1));
-    cells.push(b"c", spot(3000, 2000, 2));
+    assert!(cells.absorb(spot(1100, 1000, 1)) && cells.absorb(spot(3000, 2000, 2)));
+    assert!(!cells.absorb(spot(5000, 2000, 3)), "it does not fit");
+    assert!(!cells.absorb(spot(50_000, 10, 3)), "the gap is too large");
     assert_eq!(cells.spots, [spot(100, 4900, 0)], "with what lies between");
-    cells.push(b"d", spot(5000, 2000, 3));
-    assert_eq!(cells.len(), 2, "it does not fit");
-    cells.push(b"e", spot(50_000, 10, 4));
-    assert_eq!(cells.len(), 3, "what lies between is not read for nothing");
-}
-
-#[test]
-fn a_key_is_in_a_candidate() {
-    let firsts = ["aa", "ab", "ab", "ab", "ad"];
-    let spots = (0..).map(|n| spot(u64::from(n) * 10_000, 9000, n * 5));
-    let cells = Cells::of(1, firsts.iter().map(|k| k.as_bytes()).zip(spots));
-    for (key, expected) in [
-        ("a", 0..0),
-        ("aa", 0..1),
-        ("aab", 0..1),
-        ("ab", 0..4),
-        ("abb", 3..4),
-        ("ac", 3..4),
-        ("ad", 3..5),
-        ("az", 4..5),
-    ] {
-        assert_eq!(cells.candidates(key.as_bytes()), expected, "{key}");
-    }
-    assert_eq!([0, 4, 5, 24, 99].map(|n| cells.holding(n)), [0, 0, 1, 4, 4]);
 }
 
 #[test]
 fn cells_come_back_and_nonsense_does_not() {
-    let firsts = ["a", "b"];
-    let spots = [spot(24, 5000, 0), spot(5024, 100, 7)];
-    let cells = Cells::of(0, firsts.iter().map(|k| k.as_bytes()).zip(spots));
-    let mut body = Vec::new();
+    let (mut cells, mut body) = (cells(0, &["a", "b"]), Vec::new());
     cells.encode(&mut body);
-    assert_eq!(Cells::decode(&body, 2).unwrap(), cells);
-    assert_eq!(Cells::decode(&body, 1), None);
-    assert_eq!(Cells::decode(&body, u32::MAX), None);
-    assert_eq!(Cells::decode(&body[1..], 2), None);
-    let mut descending = body.clone();
-    descending[11] = 0xff;
-    assert_eq!(Cells::decode(&descending, 2), None);
+    cells.tails.clear();
+    let decode = |body: &[u8]| Cells::decode(0, [&body[4..20], &body[20..], &[]], 1);
+    assert_eq!(decode(&body).unwrap(), cells);
+    assert_eq!(decode(&body[..body.len() - 1]), None);
+    body[11] = 0xff;
+    assert_eq!(decode(&body), None, "the heads descend");
 }
 
 #[test]
 fn tails_separate_cells_with_equal_heads() {
-    let cells = |firsts: &[&str]| {
-        let spots = (0..).map(|n| spot(u64::from(n) * 10_000, 9000, n * 5));
-        Cells::of(0, firsts.iter().map(|k| k.as_bytes()).zip(spots))
-    };
-    let tied = cells(&["aaaaaaaa1", "aaaaaaaa5", "bbbbbbbb3", "bbbbbbbb7"]);
+    let tied = cells(0, &["aaaaaaaa1", "aaaaaaaa5", "bbbbbbbb3", "bbbbbbbb7"]);
     for (key, expected) in [
-        ("aaaaaaaa1", Some(0)),
-        ("aaaaaaaa5", Some(1)),
-        ("b", None),
-        ("bbbbbbbb2", Some(1)),
-        ("bbbbbbbb6", Some(2)),
-        ("bbbbbbbb9", Some(3)),
+        ("aaaaaaaa1", 1),
+        ("aaaaaaaa5", 2),
+        ("b", 2),
+        ("bbbbbbbb2", 2),
+        ("bbbbbbbb6", 3),
+        ("bbbbbbbb9", 4),
     ] {
-        assert_eq!(tied.by_tail(key.as_bytes()), expected, "{key}");
+        let words = (head(key.as_bytes(), 0), head(key.as_bytes(), 8));
+        assert_eq!(tied.count_up_to(words.0, words.1), expected, "{key}");
     }
-    assert!(cells(&["aaaaaaaa1", "bbbbbbbb3"]).tails().is_empty());
+    assert!(tied.has_ties() && !cells(0, &["aaaaaaaa1", "bbbbbbbb3"]).has_ties());
+}
+
+#[test]
+fn a_shortened_prefix_gives_the_same_cells_as_a_short_one() {
+    let keys = [
+        "a-prefix-of-twenty-b",
+        "a-prefix-of-twenty-b/short",
+        "a-prefix-of-twenty-b/with-a-suffix-of-more-than-16",
+    ];
+    for skip in 0..=20 {
+        let mut shortened = cells(20, &keys);
+        shortened.shorten_prefix(keys[0].as_bytes(), skip);
+        assert_eq!(shortened, cells(skip, &keys), "{skip}");
+    }
 }

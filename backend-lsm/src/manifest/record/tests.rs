@@ -31,11 +31,15 @@ fn sample() -> State {
             log: 5,
             commits: 12,
         },
-        files: vec![FileState {
-            number: 4,
-            len: 5000,
-            is_log: true,
-        }],
+        untested_from: 0,
+        files: [(4, true, 0), (6, false, 280)]
+            .map(|(number, is_log, dictionary_span)| FileState {
+                number,
+                len: 5000,
+                is_log,
+                dictionary_span,
+            })
+            .into(),
         buckets: vec![
             bucket(3, "key", vec![vec![part(1), part(4)], vec![]]),
             bucket(2, "meta", vec![vec![]]),

@@ -1,0 +1,61 @@
+//! Opens the file of the caller's key index.
+
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use varve_backend::{IndexAccess, IndexFile};
+use varve_vfs::{File, OpenOptions};
+
+use super::{HINT, LsmEngine};
+
+#[derive(Debug)]
+struct Opened(Box<dyn File>);
+
+pub(super) fn open(engine: &LsmEngine, access: IndexAccess) -> io::Result<Box<dyn IndexFile>> {
+    static TEMPORARIES: AtomicU64 = AtomicU64::new(0);
+    let is_writable = engine.keeper.is_some();
+    let (fs, path) = (&engine.store.fs, engine.store.dir.join("index"));
+    let file = match access {
+        IndexAccess::Existing if is_writable => fs.open(&path, OpenOptions::read_write())?,
+        IndexAccess::Existing => fs.open(&path, OpenOptions::read_only())?,
+        IndexAccess::Empty if is_writable => {
+            // The index replaces the hint of earlier releases, which is harmless if it stays.
+            drop(fs.remove_file(&engine.store.dir.join(HINT)));
+            fs.open(&path, OpenOptions::create_truncate())?
+        }
+        IndexAccess::Temporary if is_writable => {
+            let number = TEMPORARIES.fetch_add(1, Ordering::Relaxed);
+            let path = path.with_added_extension(format!("tmp{number}"));
+            let file = fs.open(&path, OpenOptions::create_truncate())?;
+            fs.remove_file(&path)?;
+            return Ok(Box::new(Opened(file)));
+        }
+        _ => return Err(io::ErrorKind::Unsupported.into()),
+    };
+    if access == IndexAccess::Empty {
+        fs.sync_dir(&varve_vfs::parent_dir(&path))?;
+    }
+    Ok(Box::new(Opened(file)))
+}
+
+impl IndexFile for Opened {
+    fn available_bytes(&self) -> Option<u64> {
+        varve_vfs::available_bytes(&*self.0).ok()?
+    }
+
+    fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.0.read_exact_at(buf, offset)
+    }
+
+    fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {
+        self.0.write_all_at(buf, offset)
+    }
+
+    fn set_len(&self, len: u64) -> io::Result<()> {
+        self.0.set_len(len)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+}

@@ -1,0 +1,238 @@
+//! Format version 2: values that are compressed with their file's dictionary.
+use std::path::Path;
+use std::time::Duration;
+
+use varve_backend::{Batch, Engine, ErrorKind};
+use varve_backend_lsm::{LsmEngine, LsmOptions, LsmSalvage};
+use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
+
+use crate::common::{
+    Content, KEY, Numbers, content, files, open, open_with_dictionaries, orders, revision,
+    revisions, states, tiny,
+};
+use crate::crash::{self, DB};
+
+const ROWS: u64 = 100;
+
+fn options() -> LsmOptions {
+    LsmOptions {
+        segment_bytes: 28 << 10,
+        cache_bytes: 0,
+        ..tiny()
+    }
+}
+
+fn uncompressed() -> LsmOptions {
+    LsmOptions {
+        compression: 0,
+        ..options()
+    }
+}
+
+/// The format version of the manifest.
+pub(crate) fn version(disk: &SimFs) -> u8 {
+    disk.read(&Path::new(DB).join("manifest")).unwrap()[12]
+}
+
+/// A commit that does not fit into the log of the first `ROWS` rows.
+fn filler() -> Batch {
+    revisions(ROWS, ROWS + 1, 9000)
+}
+
+fn batches() -> [Batch; 2] {
+    let mut last = filler();
+    last.delete(KEY, revision(7));
+    [orders(0, ROWS), last]
+}
+
+/// A store with a sealed log that is not compressed yet.
+fn logged(disk: &SimFs) -> LsmEngine {
+    let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), options());
+    batches().iter().for_each(|batch| db.commit(batch).unwrap());
+    db
+}
+
+/// A closed store, the name of its sorted file, and its contents.
+fn compressed() -> (SimFs, String, Content) {
+    let disk = SimFs::new();
+    let db = logged(&disk);
+    db.maintain().unwrap();
+    db.close().unwrap();
+    assert_eq!(version(&disk), 2);
+    let name = db.segments().pop().unwrap().name;
+    (
+        disk,
+        format!("{DB}/{name}"),
+        states(batches()).pop().unwrap(),
+    )
+}
+
+/// The type and flags of each block.
+fn blocks(file: &[u8]) -> impl Iterator<Item = (u8, u8)> {
+    let next = |rest: &&[u8]| 24 + u32::from_le_bytes(rest[8..12].try_into().unwrap()) as usize;
+    std::iter::successors(Some(file), move |rest| {
+        let rest = rest.get(next(rest).next_multiple_of(8)..)?;
+        (rest.len() >= 24).then_some(rest)
+    })
+    .map(|block| (block[6], block[7]))
+}
+
+fn assert_is_version_1(disk: &SimFs) {
+    for (name, bytes) in files(disk) {
+        let is_known = |(kind, flags)| kind <= 8 && flags <= 3;
+        assert!(bytes[12] == 1 && blocks(&bytes).all(is_known), "{name}");
+    }
+}
+
+#[test]
+fn an_idle_store_compresses_its_logs_in_the_background() {
+    let options = LsmOptions {
+        segment_bytes: 1 << 20,
+        ..LsmOptions::default()
+    };
+    let disk = SimFs::new();
+    let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), options);
+    db.commit(&orders(0, 1500)).unwrap();
+    let fresh = db.sizes().total_bytes;
+    for _ in 0..6000 {
+        if db.sizes().total_bytes < fresh / 2 {
+            break;
+        }
+        std::thread::sleep(Duration::from_millis(20));
+    }
+    assert!(db.sizes().total_bytes < fresh / 2, "{:?}", db.segments());
+    assert!(content(&*db.snapshot().unwrap()).unwrap() == states([orders(0, 1500)])[1]);
+    // The dictionaries do not count as dead space.
+    let before = db.segments();
+    db.reclaim().unwrap();
+    assert_eq!(db.segments(), before);
+}
+
+#[test]
+fn a_log_that_does_not_shrink_is_sampled_once() {
+    let (disk, mut numbers, mut noise) = (SimFs::new(), Numbers(1), Batch::new());
+    for n in 0..ROWS {
+        let words = (0..40).map(|_| numbers.below(u64::MAX).to_le_bytes());
+        noise.put(KEY, revision(n), words.flatten().collect());
+    }
+    let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), options());
+    db.commit(&noise).unwrap();
+    db.commit(&filler()).unwrap();
+    db.maintain().unwrap();
+    db.close().unwrap();
+    let log = Path::new(DB).join(&db.segments()[0].name);
+    drop(db);
+    assert_is_version_1(&disk);
+    // Another sample would find this.
+    disk.spoil(&log, 100).unwrap();
+    let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), options());
+    db.maintain().unwrap();
+    assert!(!db.check().is_sound());
+}
+
+/// The server opens its store like this, so it can roll back to a release without version 2.
+#[test]
+fn a_plain_open_writes_only_version_1() {
+    let disk = SimFs::new();
+    let db = open(&disk.shared(), DB.as_ref(), options());
+    db.commit(&orders(0, 1000)).unwrap();
+    db.maintain().unwrap();
+    assert_is_version_1(&disk);
+    assert!(db.reclaim().unwrap().bytes_after < 200_000);
+    db.close().unwrap();
+    assert_is_version_1(&disk);
+}
+
+#[test]
+fn a_store_keeps_version_2_until_it_is_reclaimed_without_compression() {
+    let (disk, _, _) = compressed();
+    let db = open(&disk.shared(), DB.as_ref(), options());
+    db.commit(&orders(200, 500)).unwrap();
+    db.reclaim().unwrap();
+    db.checkpoint("/copy".as_ref()).unwrap();
+    let expected = content(&*db.snapshot().unwrap()).unwrap();
+    drop(db);
+    assert_eq!(
+        (
+            version(&disk),
+            disk.read("/copy/manifest".as_ref()).unwrap()[12]
+        ),
+        (2, 2)
+    );
+
+    let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), uncompressed());
+    db.reclaim().unwrap();
+    assert_is_version_1(&disk);
+    assert!(content(&*db.snapshot().unwrap()).unwrap() == expected);
+}
+
+#[test]
+fn a_later_version_is_rejected_without_a_change_and_is_not_corruption() {
+    let (disk, _, _) = compressed();
+    let path = Path::new(DB).join("manifest");
+    let mut manifest = disk.read(&path).unwrap();
+    manifest[12] = 3;
+    crate::any_bytes::seal(0, &mut manifest);
+    let file = disk.open(&path, OpenOptions::read_write()).unwrap();
+    file.write_all_at(&manifest, 0).unwrap();
+    let before = files(&disk);
+    let opened = LsmEngine::open(disk.shared(), DB, options()).unwrap_err();
+    let salvaged = LsmSalvage::open(&disk.shared(), DB.as_ref()).unwrap_err();
+    for error in [opened, salvaged] {
+        assert!(
+            matches!(error.kind(), ErrorKind::Unsupported { .. }),
+            "{error}"
+        );
+    }
+    assert!(files(&disk) == before);
+}
+
+/// The manifest has version 2 exactly while a crash can leave it with a dictionary.
+#[test]
+fn a_crash_or_a_full_disk_while_changing_the_version_loses_nothing() {
+    let states = states(batches());
+    let (start, _, _) = compressed();
+    for (is_upgrade, fault) in [
+        (true, Fault::Crash),
+        (true, Fault::Enospc),
+        (false, Fault::Crash),
+    ] {
+        for op in 0.. {
+            let (disk, db);
+            if is_upgrade {
+                disk = SimFs::new();
+                db = logged(&disk);
+            } else {
+                disk = start.crash_image(CrashRule::KeepAll, 0);
+                db = open(&disk.shared(), DB.as_ref(), uncompressed());
+            }
+            let failing = disk.op_count() + op;
+            disk.fail_at(failing, fault);
+            let _ = if is_upgrade {
+                db.maintain()
+            } else {
+                db.reclaim().map(drop)
+            };
+            for rule in CrashRule::ALL {
+                let (image, what) = (
+                    disk.crash_image(rule, op),
+                    format!("{fault:?} at {op}, {rule:?}"),
+                );
+                let db = open(&image.shared(), DB.as_ref(), uncompressed());
+                let is_v2 =
+                    |(name, bytes): &(String, Vec<u8>)| name != "manifest" && bytes[12] == 2;
+                assert_eq!(
+                    files(&image).iter().any(is_v2),
+                    version(&image) == 2,
+                    "{what}"
+                );
+                drop(db);
+                crash::verify(&image, &uncompressed(), &states, 2, &what).unwrap();
+            }
+            if disk.op_count() <= failing {
+                assert!(op > 8, "{op} operations");
+                break;
+            }
+        }
+    }
+}
