@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::log::{self, Log, Record};
+use super::log::{self, EncodedWrites, Log, Record};
 use super::reserve::Claim;
 use super::shared::{Shared, WriteGuard};
 use super::ttl;
@@ -96,7 +96,12 @@ impl Shared {
             self.resume_log(lock, store)?;
         }
         let log = self.log_for(durability, writes.bytes());
-        let mut operations = Vec::with_capacity(log.map_or(0, |_| writes.len()));
+        let mut logged = log.map(|log| {
+            (
+                log,
+                EncodedWrites::with_capacity(writes.len(), writes.bytes()),
+            )
+        });
 
         let mut txn = store.write();
         if let Some((first, last)) = writes.span() {
@@ -109,12 +114,13 @@ impl Shared {
                 Write::Delete => (None, None),
             };
             let lease = deadline_ms.map_or(0, ttl::lease_id);
-            let operation = log::Operation { key, value, lease };
-            operations.extend(log.map(|_| operation.clone()));
-            operation
+            if let Some((_, encoded)) = &mut logged {
+                encoded.push(&key, value.as_deref(), lease);
+            }
+            log::Operation { key, value, lease }
         });
         self.write(&mut txn, store.lessor(), writes, now_ms)?;
-        self.finish(store, txn, durability, log.map(|log| (log, operations)))
+        self.finish(store, txn, durability, logged)
     }
 
     /// Ends the store transaction, and queues its operations for the log. Call this under the write lock.
@@ -123,24 +129,17 @@ impl Shared {
         store: &Store,
         txn: WriteTxn<'_>,
         durability: Durability,
-        logged: Option<(&dyn Log, Vec<log::Operation>)>,
+        logged: Option<(&dyn Log, EncodedWrites)>,
     ) -> Result<Applied> {
         let (has_changes, is_immediate) = (txn.changes() > 0, durability == Durability::Immediate);
         let revision = self.end(txn, logged.is_some())?;
         if has_changes && is_immediate {
             self.last_immediate.store(revision, Ordering::Release);
         }
-        if let Some((log, operations)) = logged.filter(|_| has_changes) {
-            let record = Record {
-                revision,
-                operations,
-            };
+        if let Some((log, writes)) = logged.filter(|_| has_changes) {
             let unlogged = self.unlogged.load(Ordering::Acquire).cast_signed();
-            log.push(
-                record,
-                unlogged,
-                store.backend().durable_tag().cast_signed(),
-            );
+            let in_engine = store.backend().durable_tag().cast_signed();
+            log.push(revision, writes, unlogged, in_engine);
         }
         let sync_to = if is_immediate {
             Some(revision)

@@ -4,7 +4,7 @@ use bytes::Bytes;
 
 use super::bounds::Interval;
 use super::commit::Applied;
-use super::log::Operation;
+use super::log::EncodedWrites;
 use super::reserve::Claim;
 use super::shared::{Shared, WriteGuard};
 use super::write_set::WriteSet;
@@ -86,13 +86,13 @@ impl Shared {
             keys.iter()
                 .try_for_each(|key| txn.delete(key.clone()).map(drop))?;
         }
-        let delete = |key: &Bytes| Operation {
-            key: key.clone(),
-            value: None,
-            lease: 0,
-        };
-        let log = self.log_for(durability, bytes);
-        let logged = log.map(|log| (log, keys.iter().map(delete).collect()));
+        let logged = self.log_for(durability, bytes).map(|log| {
+            let mut deletions = EncodedWrites::with_capacity(keys.len(), bytes);
+            for key in &keys {
+                deletions.push(key, None, 0);
+            }
+            (log, deletions)
+        });
         self.finish(store, txn, durability, logged).map(Some)
     }
 }

@@ -7,11 +7,14 @@ use super::lineage::Lineage;
 use super::ttl::tagged_deadline;
 use crate::record::check_size;
 
+mod encoded;
 #[cfg(feature = "btree")]
 pub(super) mod wal;
 
+pub(super) use encoded::EncodedWrites;
+
 /// A put, or a deletion if there is no value.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(super) struct Operation {
     pub key: Bytes,
     pub value: Option<Bytes>,
@@ -61,7 +64,7 @@ pub(super) trait Log: Send + Sync {
     /// Queues a record, and drops those up to `in_engine`. Call this under the write lock.
     ///
     /// `unlogged` is the newest revision that has bypassed the log. The record is written only once the engine has that.
-    fn push(&self, record: Record, unlogged: i64, in_engine: i64);
+    fn push(&self, revision: i64, writes: EncodedWrites, unlogged: i64, in_engine: i64);
 
     /// The number of records in memory.
     fn queued(&self) -> usize;

@@ -7,15 +7,15 @@ use std::iter::{Chain, Map};
 use std::ops::Bound;
 use std::slice;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 
 use super::bounds::Interval;
 use super::gaps::Gaps;
 use crate::error::Result;
 use crate::record;
+use arena::{Arena, copy};
 
-/// Keys and values are copied into shared buffers, which double up to this size.
-const MAX_BUFFER_BYTES: usize = 64 << 10;
+mod arena;
 
 /// A validated write of one key.
 #[derive(Debug)]
@@ -86,9 +86,7 @@ pub(super) struct WriteSet {
     map: BTreeMap<Key, Write>,
     /// Ascending keys that exceed every key in `map`. Sorted and single-key transactions never touch the map.
     tail: Vec<Entry>,
-    buffer: BytesMut,
-    /// The size of all keys and values that were written, including replaced ones.
-    bytes: usize,
+    arena: Arena,
     has_ttl: bool,
     has_puts: bool,
     /// The time up to which the transaction has seen keys expire, if it has read.
@@ -100,8 +98,8 @@ impl WriteSet {
     /// Validates the put, so that it cannot fail halfway through a commit. `ttl_ms` is 0 for no TTL.
     pub(super) fn put(&mut self, key: &[u8], value: &[u8], ttl_ms: u64) -> Result<()> {
         record::check_size(key, value)?;
-        self.reserve(key.len() + value.len());
-        let (key, value) = (self.copy(key), self.copy(value));
+        let buffer = self.arena.reserve(key, key.len() + value.len());
+        let (key, value) = (copy(buffer, key), copy(buffer, value));
         self.has_ttl |= ttl_ms > 0;
         self.has_puts = true;
         let mut gaps = std::mem::take(&mut self.gaps);
@@ -112,21 +110,8 @@ impl WriteSet {
     }
 
     pub(super) fn delete(&mut self, key: &[u8]) {
-        self.reserve(key.len());
-        let key = self.copy(key);
+        let key = copy(self.arena.reserve(key, key.len()), key);
         self.insert(key, Write::Delete);
-    }
-
-    fn reserve(&mut self, len: usize) {
-        if self.buffer.capacity() < len {
-            self.buffer = BytesMut::with_capacity(len.max(self.bytes.min(MAX_BUFFER_BYTES)));
-        }
-        self.bytes += len;
-    }
-
-    fn copy(&mut self, bytes: &[u8]) -> Bytes {
-        self.buffer.extend_from_slice(bytes);
-        self.buffer.split().freeze()
     }
 
     fn insert(&mut self, key: Bytes, write: Write) {
@@ -136,6 +121,7 @@ impl WriteSet {
         } else {
             self.map.extend(self.tail.drain(..));
             self.map.insert(key, write);
+            self.arena.divide(self.map.keys().map(|key| &key.bytes));
         }
     }
 
@@ -186,8 +172,9 @@ impl WriteSet {
         self.map.len() + self.tail.len()
     }
 
+    /// The size of all keys and values that were written, including replaced ones.
     pub(super) fn bytes(&self) -> usize {
-        self.bytes
+        self.arena.bytes
     }
 
     pub(super) fn has_puts(&self) -> bool {

@@ -10,14 +10,12 @@ use prost::Message as _;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_backend_btree::BtreeEngine;
 use varve_proto::etcdserverpb::request_op::Request;
-use varve_proto::etcdserverpb::{
-    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestHeader, RequestOp, TxnRequest,
-};
+use varve_proto::etcdserverpb::{InternalRaftRequest, RequestHeader, RequestOp};
 use varve_proto::raftpb::Entry;
 use varve_vfs::{DynFs, parent_dir};
 use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
-use super::{Contents, Log, Operation, Record};
+use super::{Contents, EncodedWrites, Log, Operation, Record};
 use crate::db::lineage::{Lineage, random_id};
 
 #[cfg(test)]
@@ -59,14 +57,21 @@ pub(in crate::db) struct WalLog {
     /// Cleared only under the `writer` lock.
     is_open: AtomicBool,
     lineage: OnceLock<Lineage>,
-    /// In revision order, each with the revision that the engine must have before it is written.
-    queue: Mutex<VecDeque<(Record, i64)>>,
+    /// In revision order.
+    queue: Mutex<VecDeque<Queued>>,
     /// Held during a sync. The next thread to get it writes everything that was queued meanwhile.
     writer: Mutex<Writer>,
     /// Separate from `writer`, so that a thread whose revision is synced does not wait for the next sync too.
     progress: Mutex<Progress>,
     /// Signals the end of a sync.
     synced: Condvar,
+}
+
+struct Queued {
+    revision: i64,
+    writes: EncodedWrites,
+    /// The revision that the engine must have before this one is written.
+    unlogged: i64,
 }
 
 #[derive(Default)]
@@ -128,8 +133,8 @@ impl WalLog {
     fn append(&self, writer: &mut Writer, in_engine: i64) -> varve_wal::Result<()> {
         // After a purge, a record that follows a gap would look like a tree that has lost commits.
         let mut queue = self.queue.lock();
-        let ready = queue.partition_point(|(_, unlogged)| *unlogged <= in_engine);
-        let mut records: Vec<_> = queue.drain(..ready).map(|(record, _)| record).collect();
+        let ready = queue.partition_point(|record| record.unlogged <= in_engine);
+        let mut records: Vec<_> = queue.drain(..ready).collect();
         drop(queue);
         records.retain(|record| record.revision > in_engine);
         let Some(revision) = records.last().map(|record| record.revision) else {
@@ -300,19 +305,19 @@ impl Log for WalLog {
         self.lineage.get_or_init(|| lineage);
     }
 
-    fn push(&self, record: Record, unlogged: i64, in_engine: i64) {
+    fn push(&self, revision: i64, writes: EncodedWrites, unlogged: i64, in_engine: i64) {
         let mut queue = self.queue.lock();
-        debug_assert!(
-            queue
-                .back()
-                .is_none_or(|(last, _)| last.revision < record.revision)
-        );
+        debug_assert!(queue.back().is_none_or(|last| last.revision < revision));
         // A record that became durable through the engine was never taken by a sync.
         while queue
-            .pop_front_if(|(old, _)| old.revision <= in_engine)
+            .pop_front_if(|old| old.revision <= in_engine)
             .is_some()
         {}
-        queue.push_back((record, unlogged));
+        queue.push_back(Queued {
+            revision,
+            writes,
+            unlogged,
+        });
     }
 
     fn queued(&self) -> usize {
@@ -414,21 +419,7 @@ fn decode_metadata(metadata: &[u8]) -> Option<(u64, Option<Lineage>)> {
     (fields.map(|[tag, ..]| tag) == VERSION_3_TAGS).then_some((id, Some(lineage)))
 }
 
-fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
-    let operation = |Operation { key, value, lease }| RequestOp {
-        request: Some(match value {
-            Some(value) => Request::RequestPut(PutRequest {
-                key,
-                value,
-                lease,
-                ..PutRequest::default()
-            }),
-            None => Request::RequestDeleteRange(DeleteRangeRequest {
-                key,
-                ..DeleteRangeRequest::default()
-            }),
-        }),
-    };
+fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Queued) -> Entry {
     let request = InternalRaftRequest {
         id: synced,
         header: Some(RequestHeader {
@@ -436,16 +427,12 @@ fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Record) -> 
             auth_revision: log,
             ..RequestHeader::default()
         }),
-        txn: Some(TxnRequest {
-            success: record.operations.into_iter().map(operation).collect(),
-            ..TxnRequest::default()
-        }),
         ..InternalRaftRequest::default()
     };
     Entry {
         index,
         term: record.revision.cast_unsigned(),
-        data: Some(request.encode_to_vec().into()),
+        data: Some(record.writes.finish(|out| request.encode_raw(out))),
         ..Entry::default()
     }
 }
