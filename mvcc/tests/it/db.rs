@@ -6,6 +6,7 @@ mod any_log;
 mod collections;
 mod crash;
 mod files;
+mod footprint;
 mod iterators;
 mod keyspaces;
 mod lifecycle;
