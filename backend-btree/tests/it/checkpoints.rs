@@ -64,7 +64,7 @@ fn loaded(fs: SimFs) -> SimFs {
 
 /// A disk after a crash, with a few commits after its checkpoint.
 fn sample() -> SimFs {
-    let (fs, mut numbers) = (loaded(SimFs::new()), Numbers(1));
+    let (fs, mut numbers) = (loaded(SimFs::windows()), Numbers(1));
     let db = open(&fs).unwrap();
     (0..5).for_each(|_| db.commit(&churn(&mut numbers)).unwrap());
     copy(&fs)
