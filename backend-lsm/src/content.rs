@@ -8,6 +8,7 @@
 //! 2. `greatest` is not less than any key the bucket ever had since it was created. A greater one is in no place yet:
 //!    it is appended to `growing` without a look.
 //! 3. What memory knows of a key, a deletion included, says that no run has it alive.
+use std::array::from_fn;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -174,12 +175,11 @@ impl Content {
         };
         let (mut last, mut is_clustered): (Option<(&Slot, usize)>, _) = (None, false);
         for group in order.chunks(GROUP_KEYS) {
-            let mut located = [None; GROUP_KEYS];
-            if !is_clustered && group.len() > 1 {
-                for (cell, (_, at)) in located.iter_mut().zip(group) {
-                    *cell = self.locate(keys[*at]);
-                }
-            }
+            let located = if is_clustered || group.len() == 1 {
+                [None; GROUP_KEYS]
+            } else {
+                self.locate(from_fn(|n| group.get(n).map(|(_, at)| keys[*at])))
+            };
             for (located, &(_, at)) in located.into_iter().zip(group) {
                 let nearby = located.or(last.filter(|_| is_clustered));
                 let value = match nearby.and_then(|(slot, cell)| probe(slot, cell, keys[at])) {
@@ -199,12 +199,24 @@ impl Content {
         Ok(())
     }
 
-    /// The cell that probably has the key, according to the row cache. Starts loading the row into the CPU cache.
-    fn locate(&self, key: &[u8]) -> Option<(&Slot, usize)> {
-        self.runs().find_map(|run| {
-            let slot = run.slot(run.place(key)?)?;
-            Some((slot, slot.part.prefetch_row(key)?))
-        })
+    /// The cells that probably have the keys. Starts loading the rows that the row cache knows into the CPU cache.
+    ///
+    /// Each step is a cache miss that depends on the previous one, so it is done for all keys before the next.
+    fn locate(&self, keys: [Option<&[u8]>; GROUP_KEYS]) -> [Option<(&Slot, usize)>; GROUP_KEYS] {
+        let cells = keys.map(|key| {
+            self.runs().find_map(|run| {
+                let slot = run.slot(run.place(key?)?)?;
+                Some((slot, slot.part.indexed_cell(key?)?))
+            })
+        });
+        let rows = cells.map(|cell| cell.and_then(|(slot, cell)| slot.part.cached_rows(cell)));
+        rows.iter().flatten().for_each(|rows| rows.touch());
+        for ((key, cell), rows) in keys.iter().zip(&cells).zip(&rows) {
+            if let (Some(key), Some((slot, _)), Some(rows)) = (key, cell, rows) {
+                slot.part.prefetch_row(rows, key);
+            }
+        }
+        cells
     }
 
     /// Takes a key out of the runs. Returns whether it was there.

@@ -22,7 +22,7 @@ const SLOT_CELLS: usize = u32::BITS as usize;
 const FIRST_SEGMENT: usize = 4;
 const SEGMENTS: usize = 24;
 
-/// Blocks changes to its slot. Drop it before the next call to the cache.
+/// Prevents changes to its slot. These never wait, so a thread may hold several.
 pub(crate) type CachedRows<'a> = MappedRwLockReadGuard<'a, CellRows>;
 
 /// The memory of all row caches in a store.

@@ -90,6 +90,12 @@ impl CellRows {
         (fingerprints, table, first_key)
     }
 
+    /// Loads its first bytes into the CPU cache.
+    pub(crate) fn touch(&self) {
+        let lines = [0, 64, 128, 192, 256].map(|at: usize| at.min(self.bytes.len() - 1));
+        std::hint::black_box(lines.map(|at| self.bytes[at]));
+    }
+
     pub(crate) fn first_key(&self) -> &[u8] {
         self.split().2
     }

@@ -147,15 +147,22 @@ impl Cells {
 
     /// The number of cells whose head and tail are not greater than these. Without tails, only the head counts.
     pub(crate) fn count_up_to(&self, head: u64, tail: u64) -> usize {
-        let high = self.heads.partition_point(|other| *other <= head);
-        if high == 0 || self.heads[high - 1] != head {
-            return high;
+        let Some(tails) = self
+            .tails
+            .get(..self.heads.len())
+            .filter(|all| !all.is_empty())
+        else {
+            return self.heads.partition_point(|other| *other <= head);
+        };
+        let join = |head: u64, tail: u64| u128::from(head) << 64 | u128::from(tail);
+        let is_before = |at: usize| join(self.heads[at], tails[at]) <= join(head, tail);
+        let (mut base, mut size) = (0, tails.len());
+        while size > 1 {
+            let middle = base + size / 2;
+            base = std::hint::select_unpredictable(is_before(middle), middle, base);
+            size -= size / 2;
         }
-        let low = self.heads[..high].partition_point(|other| *other < head);
-        let tails = self.tails.get(low..high);
-        tails.map_or(high, |tails| {
-            low + tails.partition_point(|other| *other <= tail)
-        })
+        base + usize::from(is_before(base))
     }
 
     pub(crate) fn encode(&self, out: &mut Vec<u8>) {

@@ -67,6 +67,11 @@ pub(crate) fn put<K: AsRef<[u8]>, V: AsRef<[u8]>>(
     (at - table - 2 * count) as u64
 }
 
+/// The number of pairs in a body, whose first pair follows the table of offsets.
+pub(crate) fn count(body: &[u8]) -> Option<u32> {
+    Some(u32_at(body, 0)? / 4)
+}
+
 /// The body of a block whose pairs come one by one.
 #[derive(Debug, Default)]
 pub(crate) struct Gathered {

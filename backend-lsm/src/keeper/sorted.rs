@@ -88,6 +88,8 @@ pub(crate) struct Sorter<'a> {
     gathered: Gathered,
     /// Its keys and values before compression.
     gathered_bytes: u64,
+    /// Memory for the next block. Allocating it for each large value would cost page faults.
+    body: Vec<u8>,
     first: Vec<u8>,
     last: Vec<u8>,
     /// The first key and location of each cell of the part.
@@ -112,6 +114,7 @@ impl<'a> Sorter<'a> {
             bucket: 0,
             gathered: Gathered::default(),
             gathered_bytes: 0,
+            body: Vec::new(),
             first: Vec::new(),
             last: Vec::new(),
             cells: Vec::new(),
@@ -212,24 +215,28 @@ impl<'a> Sorter<'a> {
             return Err(ErrorKind::Closed.into());
         }
         let raw_bytes = std::mem::take(&mut self.gathered_bytes);
-        let mut body = Vec::new();
+        let mut body = std::mem::take(&mut self.body);
+        body.clear();
         self.gathered.finish(&mut body);
         self.pace.spend(body.len() as u64);
-        let (body, encoding) = match &mut self.codec {
-            Codec::Plain => (body, Encoding::Plain),
+        let (packed, encoding) = match &mut self.codec {
+            Codec::Plain => (None, Encoding::Plain),
             Codec::Blocks(packer) => match packer.pack(&body) {
-                Some(packed) => (packed, Encoding::Packed),
-                None => (body, Encoding::Plain),
+                Some(packed) => (Some(packed), Encoding::Packed),
+                None => (None, Encoding::Plain),
             },
-            Codec::Values(_) => (body, Encoding::Values),
+            Codec::Values(_) => (None, Encoding::Values),
         };
         let blocks = &mut self.open_file()?.blocks;
         let offset = blocks.end();
         blocks.begin(Kind::Pairs, bucket, entries);
-        blocks.body().extend_from_slice(&body);
+        blocks
+            .body()
+            .extend_from_slice(packed.as_ref().unwrap_or(&body));
         blocks.set_encoding(encoding);
         let len = blocks.end() - offset;
         let is_full = blocks.end() >= store.file_target();
+        self.body = body;
         let spot = Spot {
             offset,
             len: u32::try_from(len).unwrap_or(u32::MAX),

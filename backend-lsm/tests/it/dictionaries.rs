@@ -1,8 +1,9 @@
 //! Format version 2: values that are compressed with their file's dictionary.
+use std::convert::Infallible;
 use std::path::Path;
 use std::time::Duration;
 
-use varve_backend::{Batch, Engine, ErrorKind};
+use varve_backend::{Batch, Engine, ErrorKind, ScrubPosition};
 use varve_backend_lsm::{LsmEngine, LsmOptions, LsmSalvage};
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
 
@@ -57,6 +58,8 @@ fn compressed() -> (SimFs, String, Content) {
     let disk = SimFs::new();
     let db = logged(&disk);
     db.maintain().unwrap();
+    // This seals the log, whose replay would read the sorted file.
+    db.checkpoint("/sealed".as_ref()).unwrap();
     db.close().unwrap();
     assert_eq!(version(&disk), 2);
     let name = db.segments().pop().unwrap().name;
@@ -235,4 +238,85 @@ fn a_crash_or_a_full_disk_while_changing_the_version_loses_nothing() {
             }
         }
     }
+}
+
+fn scrub(db: &LsmEngine) -> varve_backend::Result<()> {
+    let mut position = Some(ScrubPosition::default());
+    while let Some(from) = position {
+        position = db.scrub(from, 4096)?;
+    }
+    Ok(())
+}
+
+/// The number of pairs that salvage returns, all of which must be right, and whether it reports a gap.
+fn salvage(disk: &SimFs, expected: &Content) -> (usize, bool) {
+    let db = LsmSalvage::open(&disk.shared(), DB.as_ref()).unwrap();
+    let (mut count, mut has_gap) = (0, false);
+    let Ok(()) = db.read_bucket(db.buckets()[0].0, &mut |pair| {
+        has_gap |= pair.is_err();
+        if let Ok((key, value)) = pair {
+            assert_eq!(expected[KEY.as_bytes()][&key], value);
+            count += 1;
+        }
+        Ok::<(), Infallible>(())
+    });
+    (count, has_gap)
+}
+
+#[test]
+fn a_bit_flip_never_gives_a_wrong_value_and_one_in_a_dictionary_loses_none() {
+    let (disk, path, expected) = compressed();
+    let (path, rows) = (Path::new(&path), &expected[KEY.as_bytes()]);
+    let file = disk.read(path).unwrap();
+    let (len, span) = (
+        file.len() as u64,
+        24 + u64::from(u16::from_le_bytes([file[48], file[49]])),
+    );
+    let second = len - span.next_multiple_of(8);
+    let copies = [40..40 + span, second..second + span];
+    let warm = open(&disk.shared(), DB.as_ref(), options());
+    let failures = |db: &LsmEngine| {
+        let snapshot = db.snapshot().unwrap();
+        let fails = |(key, value): &(&bytes::Bytes, _)| match snapshot.get(KEY, key) {
+            Ok(found) => {
+                assert_eq!(found.as_ref(), Some(*value));
+                false
+            }
+            Err(error) => {
+                assert!(error.is_corruption(), "{error}");
+                true
+            }
+        };
+        rows.iter().step_by(3).filter(fails).count()
+    };
+    assert_eq!(failures(&warm), 0);
+    let mut detected = 0;
+    for offset in (40..64)
+        .chain(second..second + 24)
+        .chain((64..len).step_by(53))
+    {
+        let image = disk.crash_image(CrashRule::KeepAll, 0);
+        image.spoil(path, offset).unwrap();
+        let db = open(&image.shared(), DB.as_ref(), options());
+        let (failed, (salvaged, has_gap)) = (failures(&db), salvage(&image, &expected));
+        assert!(has_gap || salvaged == rows.len(), "{offset}");
+        if copies.iter().any(|copy| copy.contains(&offset)) {
+            assert_eq!((failed, salvaged), (0, rows.len()), "{offset}");
+            assert!(scrub(&db).is_err() && !db.check().is_sound(), "{offset}");
+        }
+        assert!(failed == 0 || scrub(&db).is_err(), "{offset}");
+        // With cached checksums, a lookup reads only its own row.
+        disk.spoil(path, offset).unwrap();
+        detected += failures(&warm);
+        assert!(failures(&warm) <= 1, "{offset}");
+        disk.repair();
+    }
+    assert!(detected > 10, "{detected}");
+
+    drop(warm);
+    copies
+        .iter()
+        .for_each(|copy| disk.spoil(path, copy.start + 50).unwrap());
+    assert!(failures(&open(&disk.shared(), DB.as_ref(), options())) > 30);
+    assert_eq!(salvage(&disk, &expected), (1, true));
 }

@@ -12,6 +12,7 @@ use crate::content::rows::{BlockStart, CellRows, Row, fingerprint};
 use crate::file::{Buf, DataFile};
 use crate::format::block::{Encoding, HEADER_LEN};
 use crate::format::cells::Spot;
+use crate::format::pairs;
 use crate::format::values::Stored;
 use crate::format::wire::u16_at;
 use crate::read_ahead::Pattern;
@@ -196,15 +197,25 @@ impl Part {
         Some(())
     }
 
-    /// Starts loading the row that probably has the key into the CPU cache, and returns its cell. Needs the row cache.
-    pub(crate) fn prefetch_row(&self, key: &[u8]) -> Option<usize> {
+    /// The cell that probably has the key, if the index is loaded.
+    pub(crate) fn indexed_cell(&self, key: &[u8]) -> Option<usize> {
         let index = self.index.get().filter(|_| self.filter.may_contain(key))?;
-        let cell = index.finder().last_up_to(key).ok()??;
-        let rows = self.rows.get(cell)?;
-        let row = rows.row(rows.candidate(fingerprint(key), 0)?)?;
-        self.file
-            .prefetch(rows.spot.offset + u64::from(row.start), row.len.into());
-        Some(cell)
+        index.finder().last_up_to(key).ok()?
+    }
+
+    pub(crate) fn cached_rows(&self, cell: usize) -> Option<CachedRows<'_>> {
+        self.rows.get(cell)
+    }
+
+    /// Starts loading the row that probably has the key into the CPU cache.
+    pub(crate) fn prefetch_row(&self, rows: &CellRows, key: &[u8]) {
+        if rows.encoding != Encoding::Packed
+            && let Some(at) = rows.candidate(fingerprint(key), 0)
+            && let Some(row) = rows.row(at)
+        {
+            self.file
+                .prefetch(rows.spot.offset + u64::from(row.start), row.len.into());
+        }
     }
 
     /// Looks for the key in one cell, without reading its blocks.
@@ -269,12 +280,30 @@ impl Part {
         ordinal: u32,
         key: &[u8],
     ) -> Option<Hit<'_>> {
-        let mut group = Group::new(self, spot, Pattern::Point).ok()?;
-        let block = group.next_from(ordinal).ok()??;
+        let cached = self.cached_block(spot);
+        let block = match cached.filter(|block| ordinal.wrapping_sub(block.ordinal) < block.count) {
+            Some(block) => block,
+            None => {
+                let mut group = Group::new(self, spot, Pattern::Point).ok()?;
+                group.next_from(ordinal).ok()??
+            }
+        };
         let at = ordinal
             .checked_sub(block.ordinal)
             .filter(|at| *at < block.count)? as usize;
         (block.pairs()?.key(at)? == key).then(|| Hit::in_block(cell, block, at))?
+    }
+
+    /// The first block of `spot`, if it is in the cache of decompressed blocks. This does not touch the file.
+    fn cached_block(&self, spot: Spot) -> Option<Block<'static>> {
+        let body = self.cache.blocks.cached(self.file.place(spot.offset))?;
+        Some(Block {
+            count: pairs::count(&body)?,
+            body: Buf::Kept(body),
+            ordinal: spot.ordinal,
+            offset: spot.offset,
+            encoding: Encoding::Packed,
+        })
     }
 
     fn search_blocks(
