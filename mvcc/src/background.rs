@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use crate::checkpoint::keeper;
 use crate::compact::pacer::{Pacer, Step};
 use crate::core::Core;
-use crate::hint::keeper;
 use crate::panic::on_panic;
 
 /// How often a congested backend is checked. Blocking on it would delay watchers.
@@ -40,9 +40,7 @@ fn run(core: &Arc<Core>, linger: Duration) {
             let pause = state.step(core);
             compacting = pause.map(|pause| (state, Instant::now() + pause));
         }
-        if core.hints.is_due(core.numbers().0) {
-            keeper::begin(core);
-        }
+        keeper::begin(core);
         until = if catching_up {
             Some(Instant::now())
         } else {

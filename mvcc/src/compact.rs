@@ -6,6 +6,9 @@
 //! members. Within a step, writers wait for [`SLICE`] keys at a time, unless compactions queue up. [`pacer`] decides how long
 //! the background thread pauses between steps.
 //!
+//! If the list of dead rows outgrows its share of the index's budget, the two phases repeat in rounds. Each round has all
+//! dead rows of its keys, and deletes them in ascending order, so a crash never brings a deleted key back.
+//!
 //! # Failure model
 //!
 //! `scheduledCompactRev` is in the same commit as the acceptance, `finishedCompactRev` in the one that
@@ -21,9 +24,11 @@ use varve_backend::{Direction, KeyRange, Run as KeyRun};
 
 pub(crate) mod compactor;
 mod copies;
-mod dead;
+pub(crate) mod dead;
 pub(crate) mod pacer;
 
+use crate::checkpoint::journal;
+use crate::checkpoint::state::Backlog;
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
 use crate::hash::{CompactionHasher, HashKv};
@@ -43,6 +48,9 @@ const MAX_HASHED_BYTES: usize = 8 << 20;
 
 /// Keys cleaned under the writer's lock at a time: about a tenth of a millisecond.
 const SLICE: usize = 128;
+
+/// The dead rows of one round take this fraction of the index's budget.
+const DEAD_ROWS_DIVISOR: usize = 8;
 
 /// What a step did.
 #[derive(Clone, Copy, Debug)]
@@ -86,20 +94,28 @@ fn try_step(core: &Core) -> Result<Stepped> {
             job,
             started_ms: core.options.clock.now_ms(),
             phase: Phase::Index {
-                dead: DeadRows::default(),
+                dead: std::mem::take(&mut *core.compactor.inherited.lock()),
             },
+            deleted: 0,
         });
     }
     let run = running.as_mut().expect("set above");
     let is_deleting = matches!(run.phase, Phase::Rows(_));
     let (done, worked) = match &mut run.phase {
         Phase::Index { dead } => {
-            let (done, worked) = step_index(core, run.job.at, dead);
-            if done {
+            let (done, worked) = step_index(core, run.job.at, dead)?;
+            // A hash needs all dead rows at once.
+            let budget = core
+                .checkpoints
+                .role
+                .budget()
+                .filter(|_| !run.job.is_hashed);
+            if done || budget.is_some_and(|budget| dead.bytes() > budget / DEAD_ROWS_DIVISOR) {
                 let dead = std::mem::take(dead).into_sorted();
                 run.phase = Phase::Rows(RowsPhase {
                     dead,
                     deleted: 0,
+                    is_last: done,
                     copies: Copies::default(),
                     hashing: run
                         .job
@@ -109,7 +125,24 @@ fn try_step(core: &Core) -> Result<Stepped> {
             }
             (false, worked)
         }
-        Phase::Rows(rows) => rows.step(core, run.job.at)?,
+        Phase::Rows(rows) => {
+            let newest = rows.dead.newest_tombstone;
+            if let Some(main) = newest.filter(|main| !core.checkpoints.covers(*main)) {
+                drop(running);
+                journal::cover(core, main)?;
+                return try_step(core);
+            }
+            let (done, worked) = rows.step(core, run.job.at)?;
+            let is_last = rows.is_last;
+            if done && !is_last {
+                // The next round's rows lie between these, which one batch handles slowly.
+                core.backend.force_commit()?;
+                run.deleted += rows.deleted;
+                let dead = DeadRows::default();
+                run.phase = Phase::Index { dead };
+            }
+            (done && is_last, worked)
+        }
     };
     if !done {
         return Ok(Stepped {
@@ -122,7 +155,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
     let run = running.take().expect("a step of it was just done");
     let (deleted, hash) = match run.phase {
         Phase::Rows(rows) => (
-            rows.deleted,
+            run.deleted + rows.deleted,
             rows.hashing.map(|(_, hasher)| hasher.finish()),
         ),
         Phase::Index { .. } => (0, None),
@@ -146,13 +179,13 @@ fn try_step(core: &Core) -> Result<Stepped> {
     });
     Counters::add(&core.counters.compactions, 1);
     let done = core.compactor.queue.lock().finish(run.job.at);
+    core.checkpoints.compacted();
     done.call();
     core.report(CompactionStep::Finished {
         revision: run.job.at,
         took_ms,
     });
     let more = core.compactor.queued() > 0;
-    core.hints.compacted();
     Ok(Stepped {
         more,
         worked,
@@ -161,7 +194,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
 }
 
 /// Lets the index forget a part; true when nothing is left in it.
-fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> (bool, Duration) {
+fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> Result<(bool, Duration)> {
     let mut left = core.options.compaction_batch_limit.max(1);
     let mut worked = Duration::ZERO;
     loop {
@@ -174,8 +207,17 @@ fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> (bool, Duration) {
         let buffer = dead.buffer();
         let mut writer = core.writer.lock();
         let start = Instant::now();
-        let done = writer.index.compact_some(at, slice, buffer);
+        let before = buffer.len();
+        let done = loop {
+            match writer.index.compact_some(at, slice, buffer) {
+                Ok(done) => break done,
+                Err(_) => core.repair_index(&mut writer, &[])?,
+            }
+        };
+        let rows = (buffer.len() - before) as u64;
+        core.checkpoints.add(Backlog { rows, bytes: 0 });
         core.publish(&mut writer, 0);
+        core.tend_index(&mut writer);
         let held = start.elapsed();
         // Otherwise the next slice would take the lock again before a waiting writer has woken up.
         MutexGuard::unlock_fair(writer);
@@ -183,7 +225,7 @@ fn step_index(core: &Core, at: i64, dead: &mut DeadRows) -> (bool, Duration) {
         core.report(CompactionStep::Index { held });
         left -= slice;
         if done || left == 0 {
-            return (done, worked);
+            return Ok((done, worked));
         }
     }
 }
@@ -222,7 +264,7 @@ impl RowsPhase {
             #[cfg(feature = "failpoints")]
             fail::fail_point!("compactAfterCommitBatch");
         }
-        if done {
+        if done && self.is_last {
             #[cfg(feature = "failpoints")]
             fail::fail_point!("compactBeforeSetFinishedCompact");
             let mut guard = core.backend.begin();

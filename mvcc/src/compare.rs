@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 use std::ops::{ControlFlow, RangeInclusive};
 
-use crate::index::{IndexView, Order, Span, Subtree};
+use crate::index::{IndexView, Loaded, Order, Span, Subtree};
 use crate::key_history::Found;
 use crate::range::Keys;
 
@@ -67,16 +67,16 @@ impl Comparison {
     }
 
     /// `now` is the revision of `index`.
-    pub(crate) fn holds(&self, index: &IndexView, keys: Keys<'_>, now: i64) -> bool {
+    pub(crate) fn holds(&self, index: &IndexView, keys: Keys<'_>, now: i64) -> Loaded<bool> {
         let bounds = match keys {
             Keys::One(key) => {
-                let found = index.get(key, now);
-                return self.holds_for(found.map_or(0, |found| self.field.of(&found)));
+                let found = index.get(key, now)?;
+                return Ok(self.holds_for(found.map_or(0, |found| self.field.of(&found))));
             }
             Keys::Range(bounds) => bounds,
         };
-        if index.count_live(bounds) == 0 {
-            return self.holds_for(0);
+        if index.count_live(bounds)? == 0 {
+            return Ok(self.holds_for(0));
         }
         let mut holds = true;
         let enter = |subtree: &Subtree| !self.holds_throughout(&self.field.within(&subtree.span));
@@ -87,7 +87,7 @@ impl Comparison {
             } else {
                 ControlFlow::Break(())
             }
-        });
-        holds
+        })?;
+        Ok(holds)
     }
 }

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use varve_backend::Backend;
 
+use crate::checkpoint::state::{Checkpoints, Role};
 use crate::compact::compactor::Compactor;
 use crate::error::Result;
 use crate::hash::CompactionHashes;
-use crate::hint::state::HintState;
 use crate::index::Index;
 use crate::lease::Lessor;
 use crate::options::{Publish, StoreOptions};
@@ -23,8 +23,8 @@ mod tests;
 
 /// What all handles, streams and the background thread of a store share.
 ///
-/// Locks nest in this order: a running compaction, the writer, the backend's writer, then any of
-/// the short ones (lessor, hub, compaction queue, hashes).
+/// Locks nest in this order: the checkpoint, a running compaction, the writer, the backend's writer, the index file's
+/// ledger, then any of the short ones (lessor, hub, compaction queue, hashes).
 #[derive(Debug)]
 pub(crate) struct Core {
     pub backend: Backend,
@@ -40,7 +40,7 @@ pub(crate) struct Core {
     pub compactor: Compactor,
     pub hashes: CompactionHashes,
     pub signal: Signal,
-    pub hints: HintState,
+    pub checkpoints: Checkpoints,
     pub counters: Counters,
 }
 
@@ -136,6 +136,7 @@ impl Writer {
                 revision: self.revision,
                 compacted: self.compacted,
                 epoch: self.epoch,
+                rebuilt: Mutex::default(),
             })
         });
         Latest {
@@ -157,6 +158,7 @@ impl Core {
     pub(crate) fn new(
         backend: Backend,
         options: StoreOptions,
+        role: Role,
         writer: Writer,
         lessor: Lessor,
     ) -> Self {
@@ -167,7 +169,7 @@ impl Core {
             latest: RwLock::new(latest),
             asked: AtomicBool::new(false),
             hub: Hub::new(writer.revision, &options.watch),
-            hints: HintState::default(),
+            checkpoints: Checkpoints::new(role),
             writer: Mutex::new(writer),
             lessor,
             compactor: Compactor::default(),
@@ -198,6 +200,16 @@ impl Core {
     pub(crate) fn publish_ahead(&self, writer: &Writer) {
         if self.latest.read().picture.is_none() {
             self.publish_as(writer, true);
+        }
+    }
+
+    /// Takes the picture back if no reader has it, so that the open transaction copies no nodes. Readers then wait for its
+    /// end, so it must be short. Only before its first change.
+    pub(crate) fn withdraw_picture(&self, _writer: &mut Writer) {
+        if self.options.publish == Publish::WhenRead {
+            let is_unshared = |picture: &mut Arc<Published>| Arc::strong_count(picture) == 1;
+            let withdrawn = self.latest.write().picture.take_if(is_unshared);
+            drop(withdrawn);
         }
     }
 
@@ -259,8 +271,18 @@ impl Core {
 
     /// A consistent picture of index and backend.
     pub(crate) fn read_view(&self) -> ReadView {
+        let mut may_tend = self.checkpoints.role != Role::Store;
         loop {
             let published = self.published();
+            // If the lock is taken, its holder does this.
+            if std::mem::take(&mut may_tend)
+                && published.index.needs_writer()
+                && let Some(mut writer) = self.writer.try_lock()
+            {
+                drop(published);
+                self.tend_index(&mut writer);
+                continue;
+            }
             let view = self.backend.view();
             // The view is not older than the index, so it has every row the index names; unless a
             // compaction was accepted in between and has already deleted some of them, or the whole
@@ -274,7 +296,8 @@ impl Core {
     /// Like [`read_view`](Self::read_view), for a caller that excludes all writers until it drops the view. It does not
     /// count as a reader, so the next transaction need not copy what it changes.
     pub(crate) fn view_for_writer(&self) -> ReadView {
-        let writer = self.writer.lock();
+        let mut writer = self.writer.lock();
+        self.tend_index(&mut writer);
         let published = writer.latest(true).picture.expect("it was requested");
         let view = self.backend.view();
         ReadView { published, view }

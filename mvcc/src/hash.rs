@@ -90,7 +90,7 @@ pub(crate) fn hash_kv(view: &ReadView, revision: i64) -> Result<HashKv> {
     let index = &view.published.index;
     // With nothing to keep, etcd skips nothing; of that, what a compaction under way has yet to
     // delete is left out here, so that the hash does not depend on how far it has come.
-    let keeps_something = index.any_at(at);
+    let keeps_something = index.any_at(at)?;
     let mut hash = crc32c::crc32c(KEY.as_bytes());
     let range = KeyRange {
         start: RowKey::put(Revision::new(0, 0)).encode(),
@@ -137,14 +137,14 @@ impl ReadView {
 /// Whether the row is what a reader at `at` finds under its key.
 fn is_kept(index: &IndexView, row: RowKey, value: &[u8], at: i64) -> Result<bool> {
     let key = &value[Record::of_row(row, value)?.key];
-    let found = index.get(key, at);
+    let found = index.get(key, at)?;
     Ok(found.is_some_and(|found| found.revision == row.revision && !row.tombstone))
 }
 
 /// Whether a compaction at `at` leaves the row.
 fn survives(index: &IndexView, row: RowKey, value: &[u8], at: i64) -> Result<bool> {
     let key = &value[Record::of_row(row, value)?.key];
-    let newest = index.write_at(key, at);
+    let newest = index.write_at(key, at)?;
     Ok(newest.is_some_and(|entry| entry.row() == row)
         && (!row.tombstone || row.revision.main == at))
 }

@@ -14,11 +14,13 @@
 
 use crate::revision::{Revision, RowKey};
 
+mod codec;
 mod packed;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use packed::Packed;
+use packed::SmallValue;
 
 /// Marks a deletion in [`Entry::version`]; no stored record carries this number.
 const TOMBSTONE: i64 = i64::MIN;
@@ -44,6 +46,7 @@ pub(crate) struct Entry {
     created: i64,
     version: i64,
     unleased: bool,
+    value: Option<SmallValue>,
 }
 
 impl Entry {
@@ -54,6 +57,7 @@ impl Entry {
             created,
             version,
             unleased: false,
+            value: None,
         }
     }
 
@@ -63,6 +67,21 @@ impl Entry {
         self
     }
 
+    /// Keeps the value of an unleased put if that takes no memory: if it is small, and the put created its key.
+    #[inline]
+    pub(crate) fn with_value(mut self, value: &[u8]) -> Self {
+        if self.unleased && (self.created, self.version) == (self.revision.main, 1) {
+            self.value = SmallValue::of(value, self.revision);
+        }
+        self
+    }
+
+    /// The value of the put, if the index has it. Reading it then needs no row.
+    #[inline]
+    pub(crate) fn value(&self) -> Option<&[u8]> {
+        self.value.as_ref().map(SmallValue::as_slice)
+    }
+
     /// A deletion.
     pub(crate) const fn tombstone(revision: Revision) -> Self {
         Self {
@@ -70,6 +89,7 @@ impl Entry {
             created: 0,
             version: TOMBSTONE,
             unleased: false,
+            value: None,
         }
     }
 
@@ -206,23 +226,6 @@ impl KeyHistory {
                 let list = self.entries().chain([entry]).collect();
                 self.versions = Versions::List(List::Wide(list));
             }
-        }
-    }
-
-    /// Clears [`Found::unleased`] of the newest write.
-    pub(crate) fn forget_lease_of_last(&mut self) {
-        let packed = match &mut self.versions {
-            Versions::Two([_, last]) => Some(last),
-            Versions::List(List::Packed(list)) => list.last_mut(),
-            Versions::List(List::Wide(list)) => {
-                if let Some(last) = list.last_mut() {
-                    last.unleased = false;
-                }
-                None
-            }
-        };
-        if let Some(packed) = packed {
-            packed.forget_lease();
         }
     }
 

@@ -14,6 +14,7 @@
 #![warn(unnameable_types)]
 
 mod background;
+mod checkpoint;
 mod clock;
 mod compact;
 mod compare;
@@ -22,17 +23,18 @@ mod db;
 mod engine_kind;
 mod error;
 mod hash;
-mod hint;
 mod index;
 mod key_history;
 mod lease;
 mod measure;
 mod options;
+mod paging;
 mod pair;
 mod panic;
 mod query;
 mod range;
 mod read;
+mod rebuild;
 mod record;
 mod restore;
 mod revision;
@@ -43,10 +45,13 @@ mod stats;
 mod status;
 mod store;
 mod usage;
+mod varint;
 mod watch;
 mod write;
 
 pub use bytes::Bytes;
+#[doc(hidden)]
+pub use checkpoint::inspect::{IndexReport, IndexStatus, inspect_index};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use compare::{Comparison, KeyField};
 #[cfg(feature = "serde")]

@@ -1,6 +1,6 @@
 //! Parts of the store by themselves, for its own bench: no part of the interface.
 
-use crate::index::{Index, IndexView};
+use crate::index::{Index, IndexView, resident};
 use crate::revision::Revision;
 
 /// The key index without a store around it.
@@ -22,7 +22,7 @@ impl IndexAlone {
 
     /// Adds a put; revisions ascend.
     pub fn put(&mut self, key: &[u8], revision: Revision) {
-        self.0.put(key, revision, true, |_| 1);
+        resident(self.0.put((key, &[]), revision, true, |_| 1));
     }
 
     /// Holds on to the index as it is.
@@ -34,6 +34,6 @@ impl IndexAlone {
 
     /// Whether a key is there.
     pub fn contains(&self, key: &[u8]) -> bool {
-        self.0.get(key, i64::MAX).is_some()
+        resident(self.0.get(key, i64::MAX)).is_some()
     }
 }

@@ -34,9 +34,10 @@ pub struct StoreOptions {
     pub watch: WatchLimits,
     /// When transactions publish an index snapshot for readers.
     pub publish: Publish,
-    /// The minimum number of keys at which a running store saves its index as a hint, after
+    /// The minimum number of keys at which a running store writes checkpoints of its index, after
     /// compactions and substantial growth. Crash recovery then reads only newer rows.
-    /// [`close`](crate::Store::close) saves the index regardless of this limit.
+    /// [`close`](crate::Store::close) writes one regardless of this limit. The engine must provide
+    /// [a file](varve_backend::Engine::open_index) for them.
     pub hint_from_keys: usize,
     /// A metrics callback for each compaction step. It runs on the compacting thread.
     pub on_compaction: Option<Arc<dyn Fn(CompactionStep) + Send + Sync>>,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use crate::compare::Comparison;
 use crate::error::{Error, Result};
-use crate::index::{IndexView, Version};
+use crate::index::{IndexView, Version, resident};
 use crate::pair::Pair;
 use crate::range::{Keys, Located, RangeOptions, RangeResult};
 use crate::record;
@@ -80,13 +80,13 @@ impl Query<'_> {
         }
         let limit = if o.count_only { Some(0) } else { limit };
         let limit = limit.unwrap_or(usize::MAX);
-        Ok(self.index.weight(bounds, limit, self.revision))
+        Ok(self.index.weight(bounds, limit, self.revision)?)
     }
 
     /// The pair of one key at `revision`, 0 for the current one.
     pub(crate) fn get(&self, key: &[u8], revision: i64) -> Result<Option<Pair>> {
         let at = self.at(revision)?;
-        let Some(found) = self.index.get(key, at) else {
+        let Some(found) = self.index.get(key, at)? else {
             return Ok(None);
         };
         Pair::decode(&load(self.rows, found.revision)?).map(Some)
@@ -98,7 +98,7 @@ impl Query<'_> {
         }
         // A point read, the most common request, has nothing to order or limit.
         if o.end.is_empty() && !o.count_only && !o.is_filtered() {
-            let found = self.index.get(&o.key, self.at(o.revision)?);
+            let found = self.index.get(&o.key, self.at(o.revision)?)?;
             let kv = found.map(|found| load(self.rows, found.revision));
             return Ok(RangeResult {
                 kvs: kv.transpose()?.map_or_else(Vec::new, |kv| vec![kv]),
@@ -159,7 +159,7 @@ impl Query<'_> {
 
     /// See [`ReadView::compare`](crate::ReadView::compare).
     pub(crate) fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
-        comparison.holds(self.index, Keys::of(key, end), self.revision)
+        resident(comparison.holds(self.index, Keys::of(key, end), self.revision))
     }
 
     pub(crate) fn load_each(

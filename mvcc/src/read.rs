@@ -5,14 +5,16 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use varve_backend::{Bucket, View};
 
 use crate::compare::Comparison;
 use crate::error::{Error, Result};
-use crate::index::IndexView;
+use crate::index::{IndexView, Loaded, Pager, Unreadable};
 use crate::pair::Pair;
 use crate::query::Query;
 use crate::range::{Located, RangeOptions, RangeResult};
+use crate::rebuild::rebuild;
 use crate::revision::{Revision, RowKeyBytes};
 use crate::rows::{Rows, load};
 use crate::schema::KEY;
@@ -25,6 +27,8 @@ pub(crate) struct Published {
     pub compacted: i64,
     /// How often the whole content was replaced before.
     pub epoch: u64,
+    /// Replaces `index` for the readers that find it unreadable.
+    pub rebuilt: Mutex<Option<Arc<IndexView>>>,
 }
 
 /// A snapshot of the store at one revision. Later compactions do not affect it.
@@ -63,6 +67,46 @@ impl Rows for View {
 }
 
 impl ReadView {
+    /// Runs `read` on the index. If a node is unreadable, it runs again on an index that is rebuilt from this view's rows.
+    #[inline]
+    pub(crate) fn with_index<T>(&self, mut read: impl FnMut(&IndexView) -> Loaded<T>) -> Result<T> {
+        let mut rebuilt = None;
+        loop {
+            match read(rebuilt.as_deref().unwrap_or(&self.published.index)) {
+                Ok(found) => return Ok(found),
+                Err(Unreadable) => rebuilt = Some(self.rebuilt_index()?),
+            }
+        }
+    }
+
+    /// The first one uses a temporary file. If that fails too, the second one stays in memory.
+    #[cold]
+    fn rebuilt_index(&self) -> Result<Arc<IndexView>> {
+        let mut rebuilt = self.published.rebuilt.lock();
+        let pager = match &*rebuilt {
+            Some(index) if !index.is_broken() => return Ok(Arc::clone(index)),
+            Some(_) => Pager::new(None, None),
+            None => self.published.index.pager().temporary(),
+        };
+        let replayed = rebuild(&self.view, &pager, self.published.revision, None);
+        let index = Arc::new(Error::heard(&self.view, replayed)?.index.view());
+        Ok(Arc::clone(rebuilt.insert(index)))
+    }
+
+    /// Like [`with_index`](Self::with_index), for a query that also reads rows.
+    #[inline]
+    fn ask<T>(&self, ask: impl Fn(Query<'_>) -> Result<T>) -> Result<T> {
+        self.with_index(|index| {
+            match ask(Query {
+                index,
+                ..self.query()
+            }) {
+                Err(error) if index.is_broken() && error.is_corruption() => Err(Unreadable),
+                answer => Ok(answer),
+            }
+        })?
+    }
+
     fn query(&self) -> Query<'_> {
         Query {
             index: &self.published.index,
@@ -78,7 +122,7 @@ impl ReadView {
         if at < self.published.compacted {
             return Ok(None);
         }
-        match self.published.index.get(key, at) {
+        match self.with_index(|index| index.get(key, at))? {
             Some(found) => Ok(Some(load(&self.view, found.revision)?)),
             None => Ok(None),
         }
@@ -96,7 +140,7 @@ impl ReadView {
 
     /// The newest version of a key, `None` when there is no such key.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        self.query().get(key.as_ref(), 0)
+        self.get_at(key, 0)
     }
 
     /// Returns a key's version as of `revision`. Fails like [`range`](Self::range).
@@ -117,7 +161,7 @@ impl ReadView {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get_at(&self, key: impl AsRef<[u8]>, revision: i64) -> Result<Option<Pair>> {
-        self.query().get(key.as_ref(), revision)
+        self.ask(|query| query.get(key.as_ref(), revision))
     }
 
     /// Reads a range.
@@ -127,7 +171,7 @@ impl ReadView {
     /// compaction revision, and [`Error::FutureRevision`](crate::Error::FutureRevision) if it is
     /// above the view's revision.
     pub fn range(&self, options: &RangeOptions) -> Result<RangeResult> {
-        Error::heard(&self.view, self.query().range(options))
+        Error::heard(&self.view, self.ask(|query| query.range(options)))
     }
 
     /// Whether a comparison holds for every key of a range, given in the notation of [`RangeOptions::end`]. If the range
@@ -177,7 +221,7 @@ impl ReadView {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn locate(&self, options: &RangeOptions) -> Result<Located> {
-        Error::heard(&self.view, self.query().locate(options))
+        Error::heard(&self.view, self.ask(|query| query.locate(options)))
     }
 
     /// Returns the encoded size of a range's key-value pairs as a repeated protobuf field,
@@ -202,7 +246,7 @@ impl ReadView {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn answer_bytes(&self, options: &RangeOptions) -> Result<Option<u64>> {
-        self.query().answer_bytes(options)
+        self.ask(|query| query.answer_bytes(options))
     }
 
     /// Calls `f` with the encoded `mvccpb.KeyValue` of each located row, in order. With a

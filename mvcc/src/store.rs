@@ -8,11 +8,12 @@ use parking_lot::Mutex;
 use varve_backend::{Backend, BackendOptions, Engine, Export};
 
 use crate::background;
+use crate::checkpoint::keeper;
+use crate::checkpoint::state::Role;
 use crate::compact;
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
 use crate::hash::{self, HashKv};
-use crate::hint::keeper;
 use crate::lease::Lessor;
 use crate::options::StoreOptions;
 use crate::read::ReadView;
@@ -84,7 +85,7 @@ impl Handle {
             let panicked = thread.join().is_err();
             assert!(!panicked, "the background thread panicked");
         }
-        self.core.hints.stop();
+        self.core.checkpoints.stop();
         self.core.compactor.close();
     }
 }
@@ -93,7 +94,7 @@ impl Drop for Handle {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.core.signal.stop();
-            self.core.hints.give_up();
+            self.core.checkpoints.give_up();
         } else {
             self.stop();
         }
@@ -102,7 +103,7 @@ impl Drop for Handle {
 
 impl Store {
     /// Opens the store in a backend. This creates missing buckets, rebuilds the index and leases,
-    /// and resumes an interrupted compaction. With a saved index
+    /// and resumes an interrupted compaction. With a checkpoint of the index
     /// ([`StoreOptions::hint_from_keys`]), it reads only newer rows. Otherwise it reads all rows.
     ///
     /// Returns [`Error::Open`] if a [`Db`](crate::Db) has left its log beside the engine's file, as it does in a crash.
@@ -120,24 +121,31 @@ impl Store {
     /// ```
     pub fn open(backend: Backend, options: StoreOptions) -> Result<Self> {
         reject_leftover_log(&*backend.engine())?;
-        Self::open_as(backend, options, true)
+        Self::open_as(backend, options, Role::Store)
     }
 
-    /// A store on a read-only engine must not resume a compaction.
-    pub(crate) fn open_as(backend: Backend, options: StoreOptions, resumes: bool) -> Result<Self> {
+    pub(crate) fn open_as(backend: Backend, options: StoreOptions, role: Role) -> Result<Self> {
         let Restored {
             writer,
             lessor,
             finished,
             resume,
-            hinted,
-        } = restore(&backend, backend.engine().hint(), &options)?;
-        let (manual, resume) = (options.manual, resume.filter(|_| resumes));
-        let core = Arc::new(Core::new(backend, options, writer, lessor));
-        core.compactor.pause().restored(finished, resume).call();
-        if let Some(revision) = hinted {
-            keeper::found(&core, revision);
-        }
+            dead,
+            checkpoint,
+            backlog,
+            covered,
+        } = restore(&backend, role, true, &options)?;
+        // A store on a read-only engine must not resume a compaction.
+        let (manual, resume) = (options.manual, resume.filter(|_| !role.is_read_only()));
+        let core = Arc::new(Core::new(backend, options, role, writer, lessor));
+        core.compactor
+            .pause()
+            .restored(finished, resume, dead)
+            .call();
+        core.checkpoints.add(backlog);
+        core.checkpoints.set_covered(covered);
+        keeper::schedule(&core, checkpoint.is_some());
+        *core.checkpoints.current.lock() = checkpoint;
         let thread = if manual {
             None
         } else {
@@ -313,13 +321,17 @@ impl Store {
         let fresh = Restored::of_engine(Arc::clone(&engine), &core.options)?;
         let mut compactor = core.compactor.pause();
         let mut writer = core.writer.lock();
+        // The new index may use the same file.
+        writer.index.pager().abandon();
         let old = core.replace(&mut writer, fresh.writer, || {
             core.backend.swap_engine(engine)?;
             core.lessor.replace(fresh.lessor);
             core.hashes.clear();
             Ok(())
         })?;
-        let done = compactor.restored(fresh.finished, fresh.resume);
+        let done = compactor.restored(fresh.finished, fresh.resume, fresh.dead);
+        core.checkpoints.set_covered(fresh.covered);
+        core.checkpoints.request();
         core.hub.restored(writer.revision);
         drop(writer);
         drop(compactor);
@@ -385,15 +397,21 @@ impl Store {
     /// The final commit failed.
     pub fn close(&self) -> Result<()> {
         self.handle.stop();
+        self.save_index();
+        Ok(self.core().backend.close()?)
+    }
+
+    /// Writes the last checkpoint, if it is worth it. Calling it again does nothing.
+    pub(crate) fn save_index(&self) {
         let core = self.core();
+        core.checkpoints.stop();
         if core.backend.force_commit().is_ok() {
-            keeper::keep(core, || true);
+            keeper::keep_on_closing(core);
         }
-        Ok(core.backend.close()?)
     }
 
     /// Measures the key index's memory use in bytes. This blocks writers while it traverses the
-    /// entire index.
+    /// nodes in memory.
     pub fn index_memory_bytes(&self) -> usize {
         self.core().writer.lock().index.memory_bytes()
     }

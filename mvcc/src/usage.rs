@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use varve_backend::{Direction, KeyRange};
 
 use crate::error::{Error, Result};
-use crate::index::Bounds;
+use crate::index::{Bounds, resident};
 use crate::range::Keys;
 use crate::read::ReadView;
 use crate::record::Record;
@@ -41,13 +41,13 @@ impl ReadView {
     /// The byte count can reflect overwrites that are newer than this view.
     pub fn range_size(&self, key: &[u8], end: &[u8]) -> RangeSize {
         let index = &self.published.index;
-        let (keys, bytes) = match Keys::of(key, end) {
+        let (keys, bytes) = resident(match Keys::of(key, end) {
             Keys::Range(bounds) => index.size(bounds),
             Keys::One(key) => index.size(Bounds {
                 start: key,
                 end: Some(&[key, &[0]].concat()),
             }),
-        };
+        });
         RangeSize {
             keys: keys as u64,
             bytes,
@@ -78,7 +78,7 @@ impl ReadView {
                 if !key.starts_with(prefix) {
                     continue;
                 }
-                let current = self.published.index.get(key, self.revision());
+                let current = self.with_index(|index| index.get(key, self.revision()))?;
                 let version = StoredVersion {
                     key,
                     revision: row.revision.main,

@@ -13,11 +13,12 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 use varve_backend::{Bucket, Guard, Run, Stamp};
 
+use crate::checkpoint::state::Backlog;
 use crate::compact::compactor::Job;
 use crate::compare::Comparison;
 use crate::core::{Core, Counters, Writer};
 use crate::error::{Error, Result};
-use crate::index::Bounds;
+use crate::index::{Bounds, Loaded};
 use crate::options::Durability;
 use crate::pair::Pair;
 use crate::query::Query;
@@ -29,6 +30,7 @@ use crate::schema::{self, KEY};
 use crate::watch::event::Change;
 
 mod leases;
+mod repair;
 
 /// Deleting more keys than this takes long enough to leave readers a picture from before.
 const MANY_KEYS: usize = 64;
@@ -38,6 +40,9 @@ const BULK_KEYS: usize = 1024;
 
 /// From this many single writes on, none of them watched, rows are packed and create no events.
 const PACKED_WRITES: usize = 16;
+
+/// Readers wait for a transaction of at most this many single writes, which then changes the index in place.
+const FAST_WRITES: usize = 4;
 
 /// From this many single writes on, readers get a view from before instead of waiting for the transaction.
 const SLOW_WRITES: usize = 4096;
@@ -81,6 +86,8 @@ pub struct WriteTxn<'a> {
     packed: Option<(Run, Vec<u8>)>,
     /// The number of keys that were put or deleted.
     written: usize,
+    /// The size of the keys and values that were put.
+    put_bytes: u64,
     operations: u32,
     compaction: Option<Job>,
     /// Checked once at the start, so that a transaction is never rejected halfway.
@@ -109,6 +116,7 @@ impl<'a> WriteTxn<'a> {
             unlisted: Vec::new(),
             packed: None,
             written: 0,
+            put_bytes: 0,
             operations: 0,
             compaction: None,
         }
@@ -179,23 +187,36 @@ impl<'a> WriteTxn<'a> {
         let revision = self.next()?;
         self.core.lessor.attach(&key, lease)?;
         let mut stored = Bytes::new();
-        self.writer.index.put(&key, revision, lease == 0, |found| {
-            let (created, version) = (found.created, found.version);
-            match &mut self.packed {
-                Some((_, row)) => {
-                    row.clear();
-                    record::append_put([&key, &[]], &value, revision, created, version, lease, row);
-                    record::weight(row)
-                }
-                None => {
-                    stored = record::put(&key, &value, revision, created, version, lease);
-                    record::weight(&stored)
-                }
-            }
-        });
+        self.with_index(|txn| {
+            txn.writer
+                .index
+                .put((&key, &value), revision, lease == 0, |found| {
+                    let (created, version) = (found.created, found.version);
+                    match &mut txn.packed {
+                        Some((_, row)) => {
+                            row.clear();
+                            record::append_put(
+                                [&key, &[]],
+                                &value,
+                                revision,
+                                created,
+                                version,
+                                lease,
+                                row,
+                            );
+                            record::weight(row)
+                        }
+                        None => {
+                            stored = record::put(&key, &value, revision, created, version, lease);
+                            record::weight(&stored)
+                        }
+                    }
+                })
+        })?;
         Counters::add(&self.core.counters.puts, 1);
         let bytes = (key.len() + value.len()) as u64;
         Counters::add(&self.core.counters.put_bytes, bytes);
+        self.put_bytes += bytes;
         self.operations += 1;
         self.change(RowKey::put(revision), key, stored);
         Ok(revision)
@@ -224,6 +245,8 @@ impl<'a> WriteTxn<'a> {
     pub(crate) fn expect_writes(&mut self, count: usize, first: &[u8], last: &[u8]) {
         if count >= SLOW_WRITES {
             self.core.publish_ahead(&self.writer);
+        } else if count <= FAST_WRITES {
+            self.core.withdraw_picture(&mut self.writer);
         }
         if count >= PACKED_WRITES && !first.is_empty() {
             let (key, end) = (
@@ -280,15 +303,17 @@ impl<'a> WriteTxn<'a> {
         let deleted = match Keys::of(key, end) {
             Keys::One(_) => i64::from(self.delete_one(key)?),
             Keys::Range(bounds) => {
-                let count = self.writer.index.count_live(bounds);
+                let count = self.with_index(|txn| txn.writer.index.count_live(bounds))?;
                 if self.written == 0 && count > MANY_KEYS {
                     self.core.publish_ahead(&self.writer);
                 }
                 if count > BULK_KEYS && self.core.hub.watchers_of(key, end) == 0 {
-                    self.delete_in_bulk(bounds)?;
+                    let main = self.next()?.main;
+                    self.with_index(|txn| txn.delete_in_bulk(bounds, main))?;
                     self.unlisted.push((key.clone(), end.clone()));
                 } else if count > 0 {
-                    self.delete_with_events(bounds)?;
+                    let main = self.next()?.main;
+                    self.with_index(|txn| txn.delete_with_events(bounds, main))?;
                 }
                 i64::try_from(count).unwrap_or(i64::MAX)
             }
@@ -297,28 +322,27 @@ impl<'a> WriteTxn<'a> {
         Ok(deleted)
     }
 
-    /// Deletes the keys in `bounds` from the index and the lessor, and passes their rows to `store`.
+    /// Deletes the keys in `bounds` from the index and the lessor, and passes their rows to `store`. After an error,
+    /// calling it again deletes the rest.
     fn tombstone_range(
         &mut self,
         bounds: Bounds<'_>,
+        main: i64,
         mut store: impl FnMut(&mut Guard<'a>, RowKey, &[u8]),
-    ) -> Result<()> {
-        let mut next = self.next()?;
+    ) -> Loaded<()> {
         self.core.lessor.detach_range(bounds);
         let guard = self.guard.as_mut().expect("taken only at the end");
         self.writer.index.tombstone_range(bounds, |key| {
-            let revision = next;
-            next.sub += 1;
+            let revision = Revision::new(main, (self.written as u64).cast_signed());
             self.written += 1;
             store(guard, RowKey::tombstone(revision), key);
             revision
-        });
-        Ok(())
+        })
     }
 
-    fn delete_with_events(&mut self, bounds: Bounds<'_>) -> Result<()> {
+    fn delete_with_events(&mut self, bounds: Bounds<'_>, main: i64) -> Loaded<()> {
         let mut changes = std::mem::take(&mut self.changes);
-        let deleted = self.tombstone_range(bounds, |guard, row, key| {
+        let deleted = self.tombstone_range(bounds, main, |guard, row, key| {
             let stored = record::tombstone(key);
             guard.put(KEY, row.encode(), stored.clone());
             // A tombstone ends with its key.
@@ -329,23 +353,23 @@ impl<'a> WriteTxn<'a> {
         deleted
     }
 
-    fn delete_in_bulk(&mut self, bounds: Bounds<'_>) -> Result<()> {
+    fn delete_in_bulk(&mut self, bounds: Bounds<'_>, main: i64) -> Loaded<()> {
         let (mut run, mut stored) = (Run::default(), Vec::new());
-        self.tombstone_range(bounds, |guard, row, key| {
+        let deleted = self.tombstone_range(bounds, main, |guard, row, key| {
             stored.clear();
             record::append_tombstone(key, &mut stored);
             run.push(row.to_array().as_ref(), &stored);
             if run.len() == RUN_ROWS {
                 guard.put_run(KEY, std::mem::take(&mut run));
             }
-        })?;
+        });
         self.guard().put_run(KEY, run);
-        Ok(())
+        deleted
     }
 
     fn delete_one(&mut self, key: &Bytes) -> Result<bool> {
         let revision = self.next()?;
-        if !self.writer.index.tombstone(key, revision) {
+        if !self.with_index(|txn| txn.writer.index.tombstone(key, revision))? {
             return Ok(false);
         }
         self.core.lessor.detach(key);
@@ -496,7 +520,14 @@ impl<'a> WriteTxn<'a> {
             self.core.compactor.push(job);
             work = true;
         }
-        work |= !self.core.options.manual && self.core.hints.is_due(self.writer.revision);
+        if changed {
+            let (rows, bytes) = (self.written as u64, self.put_bytes);
+            self.core.checkpoints.add(Backlog { rows, bytes });
+        }
+        if !std::thread::panicking() {
+            self.core.tend_index(&mut self.writer);
+        }
+        work |= !self.core.options.manual && self.core.checkpoints.is_due();
         if work {
             self.core.signal.notify();
         }
@@ -521,7 +552,8 @@ impl<'a> WriteTxn<'a> {
             if at < writer.compacted {
                 return Ok(None);
             }
-            match writer.index.get(&change.key, at) {
+            // The transaction has loaded this key's leaf.
+            match writer.index.get(&change.key, at)? {
                 Some(found) => Ok(Some(load(&backend.view(), found.revision)?)),
                 None => Ok(None),
             }

@@ -25,6 +25,7 @@ mod file;
 pub(crate) mod fuzzing;
 mod get;
 mod hash;
+mod index;
 mod keyspace;
 mod pages;
 pub(crate) mod recover;
@@ -91,6 +92,10 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
             summary::run(&db, *json, console)
         }
         Command::Check { path, json } => check::run(&open_pages(path)?, *json, console),
+        Command::Index { path, json } => {
+            let db = DbFile::locate_with_log(path, cli.timeout, watched)?;
+            index::run(&db, *json, console)
+        }
         Command::Pages { path } => pages::list(&open_pages(path)?, console),
         Command::Page { path, ids } => pages::show(&open_pages(path)?, ids, console),
         Command::Tree { path, bucket } => {

@@ -58,4 +58,8 @@ impl IndexFile for Opened {
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }
+
+    fn available_bytes(&self) -> Option<u64> {
+        varve_vfs::available_bytes(&*self.0).ok()?
+    }
 }

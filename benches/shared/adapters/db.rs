@@ -11,7 +11,10 @@ use crate::shared::database::{
 const RETAINED_REVISIONS: u64 = 10;
 
 pub(crate) fn open(dir: &Path, engine: EngineKind) -> Result<Box<dyn Database>> {
-    let options = Db::options().retain_revisions(RETAINED_REVISIONS);
+    let mut options = Db::options().retain_revisions(RETAINED_REVISIONS);
+    if let Ok(mib) = std::env::var("VARVE_BENCH_INDEX_MIB") {
+        options = options.index_memory(mib.parse::<usize>()? << 20);
+    }
     Ok(Box::new(options.engine(engine).open(dir)?))
 }
 
@@ -80,9 +83,6 @@ impl Reader for Snapshot {
     }
 
     fn scan(&self, start: &[u8], limit: usize, on_pair: OnPair<'_>) -> Result<()> {
-        self.range(start..).take(limit).try_for_each(|pair| {
-            let (key, value) = pair?;
-            on_pair(&key, &value)
-        })
+        self.range(start..).visit(limit, on_pair)
     }
 }

@@ -184,7 +184,7 @@ pub(crate) fn kind_of(path: &Path) -> Option<File> {
         "wal" => Some(File::Wal),
         "snap" => Some(File::Snapshot),
         "db" | "log" | "run" | "manifest" => Some(File::Database),
-        "sums" | "hint" | "freelist" => Some(File::Auxiliary),
+        "sums" | "index" | "hint" | "freelist" => Some(File::Auxiliary),
         _ => None,
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
@@ -18,6 +19,8 @@ pub(crate) struct Compactor {
     /// Held for a whole step.
     pub(super) running: Mutex<Option<Run>>,
     pub(super) queue: Mutex<Queue>,
+    /// Rows from a checkpoint, which the next run must delete.
+    pub(super) inherited: Mutex<DeadRows>,
 }
 
 #[derive(Default)]
@@ -53,6 +56,8 @@ pub(super) struct Run {
     pub(super) job: Job,
     pub(super) started_ms: u64,
     pub(super) phase: Phase,
+    /// Rows deleted in earlier rounds.
+    pub(super) deleted: usize,
 }
 
 pub(super) enum Phase {
@@ -68,6 +73,8 @@ pub(super) struct RowsPhase {
     pub(super) dead: SortedRows,
     /// Rows deleted so far.
     pub(super) deleted: usize,
+    /// If false, the index has more rows for another round.
+    pub(super) is_last: bool,
     /// The first row not yet hashed, and the hash so far; `None` when nothing is hashed.
     pub(super) hashing: Option<(Bytes, CompactionHasher)>,
     /// Counted only while hashing, which reads the rows anyway.
@@ -104,6 +111,11 @@ impl Compactor {
             running: self.running.lock(),
             compactor: self,
         }
+    }
+
+    /// The newest compaction whose rows are gone.
+    pub(crate) fn finished(&self) -> i64 {
+        self.queue.lock().finished
     }
 
     pub(crate) fn is_done(&self, revision: i64) -> bool {
@@ -171,11 +183,21 @@ pub(crate) struct Paused<'a> {
 }
 
 impl Paused<'_> {
+    /// The rows that have left the index and may still be in the engine, as a checkpoint stores them.
+    pub(crate) fn dead_rows(&mut self) -> Vec<Arc<[u8]>> {
+        match self.running.as_mut().map(|run| &mut run.phase) {
+            Some(Phase::Index { dead }) => dead.records(),
+            Some(Phase::Rows(rows)) => rows.dead.records(),
+            None => self.compactor.inherited.lock().records(),
+        }
+    }
+
     /// Goes on with the state of a store that was just read: `finished` is its newest finished
-    /// compaction, `resume` one that was not.
+    /// compaction, `resume` one that was not, and `dead` the rows that it has already removed from the index.
     /// Returns those whose wait that ended, to be called without locks.
-    pub(crate) fn restored(&mut self, finished: i64, resume: Option<Job>) -> Done {
+    pub(crate) fn restored(&mut self, finished: i64, resume: Option<Job>, dead: DeadRows) -> Done {
         *self.running = None;
+        *self.compactor.inherited.lock() = resume.map(|_| dead).unwrap_or_default();
         let mut queue = self.compactor.queue.lock();
         queue.jobs = resume.into_iter().collect();
         queue.set_finished(finished)

@@ -6,8 +6,14 @@ use crate::restore::restore;
 fn open() -> Core {
     let backend = Backend::open(Arc::new(MemoryEngine::new()), BackendOptions::manual()).unwrap();
     let options = StoreOptions::default();
-    let restored = restore(&backend, None, &options).unwrap();
-    Core::new(backend, options, restored.writer, restored.lessor)
+    let restored = restore(&backend, Role::Store, true, &options).unwrap();
+    Core::new(
+        backend,
+        options,
+        Role::Store,
+        restored.writer,
+        restored.lessor,
+    )
 }
 
 #[test]

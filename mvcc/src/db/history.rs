@@ -8,7 +8,8 @@ use bytes::Bytes;
 
 use super::rows;
 use super::shared::PinnedView;
-use crate::error::Result;
+use crate::error::{Error, Result};
+use crate::index::Writes;
 use crate::pair::Event;
 
 /// A lazy, double-ended iterator over the puts and deletions of one key, oldest first.
@@ -19,29 +20,36 @@ use crate::pair::Event;
 pub struct History {
     view: PinnedView,
     key: Bytes,
+    /// An error is the only item.
+    writes: Result<Option<Writes>, Option<Error>>,
     positions: Range<usize>,
 }
 
 impl History {
     pub(super) fn new(view: PinnedView, key: &[u8]) -> Self {
-        let published = &view.view.published;
-        let positions = if key.is_empty() {
-            0..0
-        } else {
-            let index = &published.index;
-            index.write_positions(key, published.compacted, view.revision)
+        let compacted = view.view.compact_revision();
+        let writes = view
+            .view
+            .with_index(|index| index.writes(key, compacted, view.revision));
+        let positions = match &writes {
+            Ok(Some(writes)) if !key.is_empty() => writes.positions.clone(),
+            Ok(_) => 0..0,
+            Err(_) => 0..1,
         };
         Self {
             view,
             key: Bytes::copy_from_slice(key),
+            writes: writes.map_err(Some),
             positions,
         }
     }
 
-    fn load(&self, position: usize) -> Result<Event> {
+    fn load(&mut self, position: usize) -> Result<Event> {
         let view = &self.view.view;
-        let write = view.published.index.write_at_position(&self.key, position);
-        let write = write.expect("a key with positions is in the index view");
+        let write = match &mut self.writes {
+            Ok(writes) => writes.as_ref().expect("it has positions").entry(position),
+            Err(error) => return Err(error.take().expect("it has one position")),
+        };
         Ok(if write.is_tombstone() {
             Event::Delete {
                 key: self.key.clone(),

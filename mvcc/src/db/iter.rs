@@ -13,11 +13,11 @@ use smallvec::{SmallVec, smallvec};
 use varve_backend::Direction;
 
 use super::bounds::Interval;
-use super::rows::Row;
 use super::shared::PinnedView;
 use crate::error::{Error, Result};
+use crate::index::{Bounds, IndexView, KeyParts, Loaded, LocatorSet};
 use crate::record::Record;
-use crate::revision::RowKey;
+use crate::revision::{Revision, RowKey};
 use crate::schema::KEY;
 
 /// Chunks start small, so that reading only the first or last pair is cheap.
@@ -76,7 +76,7 @@ impl Iter {
         Self { prefix_len, ..self }
     }
 
-    /// Iterates over the remaining keys only. Keys come from the in-memory index, so this reads no values.
+    /// Iterates over the remaining keys only. Keys come from the index, so this reads no values.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -85,9 +85,70 @@ impl Iter {
     /// assert_eq!(db.range(..)?.keys().collect::<Vec<_>>(), ["a", "b"]);
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
-    pub fn keys(mut self) -> Keys {
+    pub fn keys(self) -> Keys {
+        Keys(self.keys_only())
+    }
+
+    /// Makes the values of all pairs that are not buffered yet empty.
+    pub(super) fn keys_only(mut self) -> Self {
         self.keys_only = true;
-        Keys(self)
+        self
+    }
+
+    /// Lends each of the next `limit` pairs to `visit`, in key order, and stops at its first error. This saves the
+    /// reference counts of [`next`](Iterator::next), and reads no pair beyond the limit.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// for key in ["a", "b", "c"] {
+    ///     db.put(key, "value")?;
+    /// }
+    /// let mut bytes = 0;
+    /// db.range(..)?.visit(2, |key, value| {
+    ///     bytes += key.len() + value.len();
+    ///     Ok::<(), varve_mvcc::Error>(())
+    /// })?;
+    /// assert_eq!(bytes, 12);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn visit<E: From<Error>>(
+        mut self,
+        mut limit: usize,
+        mut visit: impl FnMut(&[u8], &[u8]) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let mut found = Located::default();
+        while limit > 0 {
+            if !self.front.is_empty() || self.unread.is_none() {
+                let Some((key, value)) = self.next().transpose()? else {
+                    break;
+                };
+                limit -= 1;
+                visit(&key, &value)?;
+                continue;
+            }
+            self.read_chunk(Direction::Forward, limit.min(MAX_CHUNK_PAIRS), &mut found)?;
+            let Chunk { bytes, pairs } = &found.chunk;
+            for [start, middle, end] in pairs.iter().copied().flatten() {
+                limit -= 1;
+                visit(&bytes[start..middle], &bytes[middle..end])?;
+            }
+            found.clear();
+        }
+        Ok(())
+    }
+
+    /// The number of remaining pairs, from the index's subtree counts.
+    pub(super) fn try_count(self) -> Result<usize> {
+        if self.view.overdue.is_some() {
+            return self
+                .keys_only()
+                .try_fold(0, |count, pair| pair.map(|_| count + 1));
+        }
+        let unread = self.unread.as_ref().map(|unread| {
+            let count = |index: &IndexView| index.count_at(unread.bounds(), self.view.revision);
+            self.view.view.with_index(count)
+        });
+        Ok(self.front.len() + self.back.len() + unread.unwrap_or(Ok(0))?)
     }
 
     /// Buffers the next chunk at one end. On an error, ends the iteration.
@@ -99,7 +160,13 @@ impl Iter {
         let mut filled = Ok(());
         // A chunk can consist of overdue keys.
         while filled.is_ok() && self.unread.is_some() && is_empty(self) {
-            filled = self.read_chunk(direction);
+            let (limit, mut found) = (self.chunk_pairs, Located::default());
+            self.chunk_pairs = MAX_CHUNK_PAIRS.min(2 * limit + 1);
+            filled = self.read_chunk(direction, limit, &mut found);
+            found.chunk.move_to(match direction {
+                Direction::Forward => &mut self.front,
+                Direction::Backward => &mut self.back,
+            });
         }
         if filled.is_err() {
             self.unread = None;
@@ -109,100 +176,178 @@ impl Iter {
         filled
     }
 
-    fn read_chunk(&mut self, direction: Direction) -> Result<()> {
-        let Some(unread) = &mut self.unread else {
-            return Ok(());
-        };
-        let limit = self.chunk_pairs;
-        self.chunk_pairs = MAX_CHUNK_PAIRS.min(2 * limit + 1);
+    /// Finds the next `limit` keys, or fewer if their rows are large.
+    fn locate(
+        &self,
+        index: &IndexView,
+        bounds: Bounds<'_>,
+        direction: Direction,
+        limit: usize,
+        found: &mut Located,
+    ) -> Loaded<()> {
         // Only a key's row has its lease.
         let reads_rows = !self.keys_only || self.view.overdue.is_some();
-
-        let mut chunk = Chunk::default();
         let uses_locators = self.view.view.view.uses_locators();
-        let mut rows = PerPair::with_capacity(if reads_rows { limit } else { 0 });
-        let (mut count, mut bytes, mut stopped_at) = (0, 0, None);
-        let (index, at) = (&self.view.view.published.index, self.view.revision);
-        let mut key_buffer = Vec::new();
+        found.chunk.pairs.reserve(limit);
         index.scan(
-            unread.bounds(),
-            at,
+            bounds,
+            self.view.revision,
             direction,
-            |key, revision, locator, size| {
-                if self.keys_only {
-                    key.copy_to(&mut key_buffer);
-                    chunk.set(count, &key_buffer[self.prefix_len..], &[]);
+            |key, put, locator, size| {
+                let value = if self.keys_only {
+                    Some(&[][..])
+                } else {
+                    put.value()
+                };
+                let position = found.chunk.pairs.len();
+                match value {
+                    Some(value) => {
+                        if found.chunk.bytes.capacity() == 0 {
+                            let [prefix, suffix] = key.parts();
+                            let pair = prefix.len() + suffix.len() + value.len();
+                            found.chunk.bytes.reserve(pair.min(64) * limit);
+                        }
+                        found.chunk.push(key, self.prefix_len, value);
+                    }
+                    None => found.chunk.pairs.push(None),
                 }
-                if reads_rows {
-                    rows.push((revision, locator.get(uses_locators)));
-                    bytes += u64::from(size);
+                if reads_rows && put.value().is_none() {
+                    let locator = if uses_locators {
+                        found.locators.add(locator)
+                    } else {
+                        0
+                    };
+                    found.rows.push(Row {
+                        revision: put.revision,
+                        locator,
+                        position,
+                    });
+                    found.bytes += u64::from(size);
                 }
-                count += 1;
-                if count < limit && bytes < MAX_CHUNK_BYTES {
+                if position + 1 < limit
+                    && found.bytes + (found.chunk.bytes.len() as u64) < MAX_CHUNK_BYTES
+                {
                     return ControlFlow::Continue(());
                 }
-                stopped_at = Some(key);
+                let last = found.last.insert(SmallVec::new());
+                for part in key.parts() {
+                    last.extend_from_slice(part);
+                }
                 ControlFlow::Break(())
             },
-        );
-        match (stopped_at, direction) {
-            (None, _) => self.unread = None,
-            (Some(key), Direction::Forward) => {
-                key.copy_to(&mut unread.start);
+        )
+    }
+
+    /// Reads at most `limit` pairs into `found`, which is empty.
+    fn read_chunk(
+        &mut self,
+        direction: Direction,
+        limit: usize,
+        found: &mut Located,
+    ) -> Result<()> {
+        let Some(unread) = &self.unread else {
+            return Ok(());
+        };
+        self.view.view.with_index(|index| {
+            let located = self.locate(index, unread.bounds(), direction, limit, found);
+            located.inspect_err(|_| found.clear())
+        })?;
+        match (&found.last, &mut self.unread, direction) {
+            (Some(key), Some(unread), Direction::Forward) => {
+                key[..].clone_into(&mut unread.start);
                 unread.start.push(0);
             }
-            (Some(key), Direction::Backward) => key.copy_to(unread.end.get_or_insert_default()),
+            (Some(key), Some(unread), Direction::Backward) => {
+                key[..].clone_into(unread.end.get_or_insert_default());
+            }
+            _ => self.unread = None,
         }
-        if !rows.is_empty() {
-            let loaded = self.load(&rows, bytes, &mut chunk);
+        if !found.rows.is_empty() {
+            let loaded = self.load(found);
             // A key whose row is unreadable still exists, and the failure is reported to the backend.
             if !self.keys_only {
                 loaded?;
             }
         }
-        let buffer = match direction {
-            Direction::Forward => &mut self.front,
-            Direction::Backward => &mut self.back,
-        };
-        chunk.move_to(buffer);
         Ok(())
     }
 
-    /// Copies the pairs of `rows` into `chunk`, except for overdue ones.
-    fn load(&self, rows: &[Row<'_>], bytes: u64, chunk: &mut Chunk) -> Result<()> {
+    /// Copies the pairs of the rows into the chunk, except for overdue ones.
+    fn load(&self, found: &mut Located) -> Result<()> {
+        let Located {
+            rows,
+            locators,
+            bytes,
+            chunk,
+            ..
+        } = found;
         let view = &self.view.view.view;
         let keys: PerPair<_> = rows
             .iter()
-            .map(|(revision, _)| RowKey::put(*revision).to_array())
+            .map(|row| RowKey::put(row.revision).to_array())
             .collect();
         let keys: PerPair<_> = keys
             .iter()
-            .zip(rows)
-            .map(|(key, (_, locator))| (key.as_ref(), *locator))
+            .zip(&*rows)
+            .map(|(key, row)| (key.as_ref(), locators.get(row.locator)))
             .collect();
-        chunk.bytes.reserve(usize::try_from(bytes).unwrap_or(0));
-        chunk.pairs.resize(rows.len(), None);
+        chunk.bytes.reserve(usize::try_from(*bytes).unwrap_or(0));
         let mut is_found: PerPair<_> = smallvec![false; rows.len()];
         let mut result = Ok(());
         view.visit_located(KEY, &keys, &mut |at, row| {
             is_found[at] = true;
-            match Record::of_row(RowKey::put(rows[at].0), row) {
-                Ok(record) if self.view.hides(record.lease) => chunk.pairs[at] = None,
+            let Row {
+                revision, position, ..
+            } = rows[at];
+            match Record::of_row(RowKey::put(revision), row) {
+                Ok(record) if self.view.hides(record.lease) => chunk.pairs[position] = None,
                 Ok(_) if self.keys_only => {}
                 Ok(record) => {
                     let key = row[record.key].get(self.prefix_len..).unwrap_or_default();
-                    chunk.set(at, key, &row[record.value]);
+                    chunk.set(position, key, &row[record.value]);
                 }
                 Err(error) => result = Err(error),
             }
         })?;
         if let Some(at) = is_found.iter().position(|found| !found) {
             result = Err(Error::MissingRow {
-                revision: rows[at].0,
+                revision: rows[at].revision,
             });
         }
         Error::heard(view, result)
     }
+}
+
+/// What the index says about the next pairs.
+#[derive(Default)]
+struct Located {
+    /// The rows that the chunk still needs.
+    rows: PerPair<Row>,
+    locators: LocatorSet,
+    /// An estimate of the rows' size.
+    bytes: u64,
+    chunk: Chunk,
+    /// The last key, unless the interval is exhausted.
+    last: Option<SmallVec<[u8; 64]>>,
+}
+
+impl Located {
+    /// Keeps the allocations.
+    fn clear(&mut self) {
+        self.rows.clear();
+        self.chunk.bytes.clear();
+        self.chunk.pairs.clear();
+        (self.locators, self.bytes, self.last) = (LocatorSet::default(), 0, None);
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Row {
+    revision: Revision,
+    /// The number of its locator.
+    locator: usize,
+    /// The position of its pair in the chunk.
+    position: usize,
 }
 
 /// Pairs that share one allocation.
@@ -214,13 +359,23 @@ struct Chunk {
 }
 
 impl Chunk {
+    /// Adds a pair, without the first `skipped` bytes of its key.
+    #[inline]
+    fn push(&mut self, key: KeyParts<'_>, skipped: usize, value: &[u8]) {
+        let (start, [prefix, suffix]) = (self.bytes.len(), key.parts());
+        let in_prefix = skipped.min(prefix.len());
+        self.bytes.extend_from_slice(&prefix[in_prefix..]);
+        self.bytes
+            .extend_from_slice(suffix.get(skipped - in_prefix..).unwrap_or_default());
+        let middle = self.bytes.len();
+        self.bytes.extend_from_slice(value);
+        self.pairs.push(Some([start, middle, self.bytes.len()]));
+    }
+
     fn set(&mut self, at: usize, key: &[u8], value: &[u8]) {
         let start = self.bytes.len();
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
-        if at >= self.pairs.len() {
-            self.pairs.resize(at + 1, None);
-        }
         self.pairs[at] = Some([start, start + key.len(), self.bytes.len()]);
     }
 
@@ -277,38 +432,54 @@ impl fmt::Debug for Iter {
 }
 
 /// A lazy, double-ended iterator over keys. See [`Iter::keys`].
+///
+/// # Panics
+/// If the index file is unreadable, the index is rebuilt from the stored data. If that is unreadable too, the methods of
+/// `Iterator` panic instead of ending early. The `try_` methods return the error.
 #[derive(Debug)]
 #[must_use = "iterators are lazy"]
 pub struct Keys(Iter);
 
-fn key_of(pair: Result<(Bytes, Bytes)>) -> Bytes {
-    pair.expect("scanning the index cannot fail").0
+impl Keys {
+    /// Like [`next`](Iterator::next), but returns an error instead of panicking.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put("a", "1")?;
+    /// assert_eq!(db.range(..)?.keys().try_next()?, Some("a".into()));
+    /// assert_eq!(db.range(..)?.keys().try_next_back()?, Some("a".into()));
+    /// assert_eq!(db.range(..)?.keys().try_count()?, 1);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn try_next(&mut self) -> Result<Option<Bytes>> {
+        Ok(self.0.next().transpose()?.map(|(key, _)| key))
+    }
+
+    /// Like [`next_back`](DoubleEndedIterator::next_back), but returns an error instead of panicking.
+    pub fn try_next_back(&mut self) -> Result<Option<Bytes>> {
+        Ok(self.0.next_back().transpose()?.map(|(key, _)| key))
+    }
+
+    /// Like [`count`](Iterator::count), but returns an error instead of panicking.
+    pub fn try_count(self) -> Result<usize> {
+        self.0.try_count()
+    }
+}
+
+fn readable<T>(read: Result<T>) -> T {
+    read.unwrap_or_else(|error| panic!("failed to read keys: {error}"))
 }
 
 impl Iterator for Keys {
     type Item = Bytes;
 
     fn next(&mut self) -> Option<Bytes> {
-        self.0.next().map(key_of)
+        readable(self.try_next())
     }
 
     /// Uses the index's subtree counts.
     fn count(self) -> usize {
-        let Iter {
-            view,
-            unread,
-            front,
-            back,
-            ..
-        } = &self.0;
-        if view.overdue.is_some() {
-            return self.fold(0, |count, _| count + 1);
-        }
-        let index = &view.view.published.index;
-        let unread = unread
-            .as_ref()
-            .map(|unread| index.count_at(unread.bounds(), view.revision));
-        front.len() + back.len() + unread.unwrap_or(0)
+        readable(self.try_count())
     }
 
     fn last(mut self) -> Option<Bytes> {
@@ -318,7 +489,7 @@ impl Iterator for Keys {
 
 impl DoubleEndedIterator for Keys {
     fn next_back(&mut self) -> Option<Bytes> {
-        self.0.next_back().map(key_of)
+        readable(self.try_next_back())
     }
 }
 

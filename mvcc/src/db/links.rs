@@ -8,7 +8,7 @@ use varve_vfs::parent_dir;
 use crate::error::{Error, Result};
 
 /// The extensions of the files that a B+tree database has beside it.
-pub(super) const SIDECARS: [&str; 4] = ["sums", "wal", "hint", "freelist"];
+pub(super) const SIDECARS: [&str; 5] = ["sums", "wal", "index", "hint", "freelist"];
 /// The sidecars that cannot be derived from the tree.
 const ESSENTIAL: [&str; 2] = ["sums", "wal"];
 /// Linux's limit. Opening reports a loop.

@@ -25,6 +25,7 @@ pub struct DbOptions {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub(super) access: FileAccess,
     pub(super) is_read_only: bool,
+    pub(super) index_memory: usize,
     pub(super) durability: Durability,
     pub(super) retention: Retention,
     pub(super) clock: Arc<dyn Clock>,
@@ -40,6 +41,7 @@ impl Default for DbOptions {
             #[cfg(any(feature = "btree", feature = "lsm"))]
             access: FileAccess::default(),
             is_read_only: false,
+            index_memory: 128 << 20,
             durability: Durability::Immediate,
             retention: Retention::default(),
             clock: Arc::new(WallClock),
@@ -150,6 +152,23 @@ impl DbOptions {
     /// ```
     pub fn read_only(mut self, read_only: bool) -> Self {
         self.is_read_only = read_only;
+        self
+    }
+
+    /// Limits the memory of the key index, in bytes. The default is 128 MiB, which holds one to two million small keys.
+    ///
+    /// The rest of the index stays in a file, so a read or write of such a key first loads its node. Open snapshots, the
+    /// current transaction and keys with a TTL need further memory. So does the whole index if it cannot be written: in
+    /// a database without files, or in a read-only one that lacks a valid index file.
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// let db = varve_mvcc::Db::options().index_memory(8 << 20).open(dir.path())?;
+    /// db.put("color", "red")?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn index_memory(mut self, bytes: usize) -> Self {
+        self.index_memory = bytes;
         self
     }
 

@@ -62,7 +62,7 @@ impl Db {
         self.read(|reader| reader.get_pair(key.as_ref()))
     }
 
-    /// Returns whether a key exists, usually without reading from the disk.
+    /// Returns whether a key exists, usually without reading its value.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -91,12 +91,12 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn len(&self) -> Result<usize> {
-        Ok(self.range(..)?.keys().count())
+        self.range(..)?.try_count()
     }
 
     /// Whether the database has no keys.
     pub fn is_empty(&self) -> Result<bool> {
-        Ok(self.range(..)?.keys().next().is_none())
+        Ok(self.range(..)?.keys().try_next()?.is_none())
     }
 
     /// The pair with the lowest key.

@@ -6,13 +6,14 @@ use varve_backend::{Locator, View};
 
 use super::shared::Reader;
 use crate::error::{Error, Result};
+use crate::key_history::Entry;
 use crate::pair::Pair;
 use crate::record::Record;
 use crate::revision::{Revision, RowKey};
 use crate::schema::KEY;
 
 /// The row of a put.
-pub(super) type Row<'a> = (Revision, &'a Locator);
+type Row<'a> = (Revision, &'a Locator);
 
 /// Passes a row and its fields to `read`.
 fn with_row<T>(
@@ -41,10 +42,24 @@ pub(super) fn load(view: &View, revision: Revision) -> Result<Pair> {
 }
 
 impl Reader {
-    fn find(&self, key: &[u8]) -> Option<Row<'_>> {
-        let found = self.view.published.index.locate(key, self.revision);
-        let (revision, locator) = found.filter(|_| !key.is_empty())?;
-        Some((revision, locator.get(self.view.view.uses_locators())))
+    /// Passes the put of `key` and its row to `read`, if the key exists.
+    #[inline]
+    fn find<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&Entry, Row<'_>) -> Result<T>,
+    ) -> Result<Option<T>> {
+        if key.is_empty() {
+            return Ok(None);
+        }
+        let (mut read, uses_locators) = (Some(read), self.view.view.uses_locators());
+        let found = self.view.with_index(|index| {
+            index.locate(key, self.revision, |put, locator| {
+                let locator = locator.get(uses_locators && put.value().is_none());
+                read.take().map(|read| read(put, (put.revision, locator)))
+            })
+        });
+        found?.flatten().transpose()
     }
 
     pub(super) fn hides(&self, lease: i64) -> bool {
@@ -62,24 +77,25 @@ impl Reader {
         key: &[u8],
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
-        let value = |row: &[u8], record: Record| {
-            (!self.hides(record.lease)).then(|| read(&row[record.value]))
-        };
-        self.find(key)
-            .map_or(Ok(None), |row| with_row(&self.view.view, row, value))
+        let found = self.find(key, |put, row| match put.value() {
+            Some(value) => Ok(Some(read(value))),
+            None => with_row(&self.view.view, row, |row, record| {
+                (!self.hides(record.lease)).then(|| read(&row[record.value]))
+            }),
+        });
+        Ok(found?.flatten())
     }
 
     pub(super) fn get_pair(&self, key: &[u8]) -> Result<Option<Pair>> {
-        let pair = self.find(key).map(|row| load_pair(&self.view.view, row));
-        Ok(pair.transpose()?.filter(|pair| !self.hides(pair.lease)))
+        let pair = self.find(key, |_, row| load_pair(&self.view.view, row))?;
+        Ok(pair.filter(|pair| !self.hides(pair.lease)))
     }
 
     pub(super) fn contains_key(&self, key: &[u8]) -> Result<bool> {
-        match self.find(key) {
-            Some(row) if self.overdue.is_some() => {
-                with_row(&self.view.view, row, |_, record| !self.hides(record.lease))
-            }
-            found => Ok(found.is_some()),
-        }
+        let is_visible = self.find(key, |_, row| match self.overdue {
+            Some(_) => with_row(&self.view.view, row, |_, record| !self.hides(record.lease)),
+            None => Ok(true),
+        });
+        Ok(is_visible? == Some(true))
     }
 }

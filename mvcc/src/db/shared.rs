@@ -19,6 +19,7 @@ use super::retention::Retention;
 use super::shortage::Shortages;
 use super::subscriptions::Subscriptions;
 use super::ttl::{Deadlines, Overdue};
+use crate::checkpoint::state::Role;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::options::{Durability, Publish, StoreOptions};
@@ -109,16 +110,12 @@ impl Shared {
             })),
             ..BackendOptions::default()
         };
-        let mut store_options = StoreOptions {
+        let store_options = StoreOptions {
             compaction_hash: false,
             lease_min_ttl_seconds: 1,
             publish: Publish::WhenRead,
             ..StoreOptions::default()
         };
-        if options.retention.is_enabled() || options.is_read_only {
-            // The index is saved after each compaction, which would now be continuous. Closing still saves it.
-            store_options.hint_from_keys = usize::MAX;
-        }
         if options.is_read_only {
             // What the log adds stays in memory.
             backend_options.manual = true;
@@ -126,7 +123,11 @@ impl Shared {
         }
         let backend = Backend::open(engine, backend_options)?;
         backend.tolerate_shortages(shortages.on_shortage());
-        let store = Store::open_as(backend, store_options, !options.is_read_only)?;
+        let role = Role::Db {
+            budget: options.index_memory,
+            is_read_only: options.is_read_only,
+        };
+        let store = Store::open_as(backend, store_options, role)?;
         subscriptions.advance(store.revision());
         if !options.is_read_only {
             store.core().signal.allow_exit(Arc::clone(&maintenance));
@@ -276,8 +277,9 @@ impl Shared {
         let closed = if self.is_read_only {
             Ok(())
         } else {
-            // Only the saved index depends on it, and `close` reports a failed store.
+            // Only the next open's speed depends on these, and `close` reports a failed store.
             drop(self.settle_debt(&store));
+            store.save_index();
             self.remove_log(&store).and(store.close())
         };
         if let Some(log) = &self.log {

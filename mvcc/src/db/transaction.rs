@@ -134,7 +134,7 @@ impl<'db> Transaction<'db> {
             puts += usize::from(write.value().is_some());
             replaced += usize::from(base.contains_key(key)?);
         }
-        Ok(Iter::new(base.clone(), interval).keys().count() + puts - replaced)
+        Ok(Iter::new(base.clone(), interval).try_count()? + puts - replaced)
     }
 
     pub(super) fn pop_first_in(&mut self, interval: Interval) -> Result<Option<(Bytes, Bytes)>> {
@@ -251,9 +251,11 @@ impl<'db> Transaction<'db> {
     pub(super) fn delete_interval(&mut self, interval: Interval) -> Result<usize> {
         let own = self.writes.range(&interval);
         let own = own.filter_map(|(key, write)| write.value().map(|_| key.clone()));
-        let committed = Iter::new(self.base()?.clone(), interval).keys();
-        let untouched = committed.filter(|key| self.writes.get(key).is_none());
-        let keys: Vec<Bytes> = untouched.chain(own).collect();
+        let committed = Iter::new(self.base()?.clone(), interval).keys_only();
+        let committed = committed.map(|pair| pair.map(|(key, _)| key));
+        let mut keys = committed.collect::<Result<Vec<_>>>()?;
+        keys.retain(|key| self.writes.get(key).is_none());
+        keys.extend(own);
         for key in &keys {
             self.writes.delete(key);
         }
@@ -268,7 +270,8 @@ impl<'db> Transaction<'db> {
         max_bytes: usize,
     ) -> Result<(usize, Option<Bytes>)> {
         let (mut count, mut last) = (0, None);
-        for key in Iter::new(self.base()?.clone(), interval).keys() {
+        for pair in Iter::new(self.base()?.clone(), interval).keys_only() {
+            let (key, _) = pair?;
             self.writes.delete(&key);
             (count, last) = (count + 1, Some(key));
             if count >= max_keys || self.writes.bytes() >= max_bytes {

@@ -11,6 +11,7 @@ use std::ops::ControlFlow;
 use parking_lot::Mutex;
 
 use super::IndexView;
+use super::pager::Loaded;
 use super::tree::{Bounds, Order, Subtree};
 
 /// Cached counts, which is also the number of concurrent lists that benefit.
@@ -65,35 +66,35 @@ impl CountCache {
 
 impl IndexView {
     /// The number of keys in `bounds` at revision `at`, which must be complete and not compacted.
-    pub(crate) fn count_at(&self, bounds: Bounds<'_>, at: i64) -> usize {
-        self.count_and_cost(bounds, at).0
+    pub(crate) fn count_at(&self, bounds: Bounds<'_>, at: i64) -> Loaded<usize> {
+        Ok(self.count_and_cost(bounds, at)?.0)
     }
 
     /// The count, and the number of keys that were checked one by one.
-    pub(super) fn count_and_cost(&self, bounds: Bounds<'_>, at: i64) -> (usize, usize) {
+    pub(super) fn count_and_cost(&self, bounds: Bounds<'_>, at: i64) -> Loaded<(usize, usize)> {
         if bounds.end.is_some_and(|end| end <= bounds.start) {
-            return (0, 0);
+            return Ok((0, 0));
         }
         if let Some((start, count)) = self.counts.enclosing(bounds, at) {
             if start == bounds.start {
-                return (count, 0);
+                return Ok((count, 0));
             }
             let between = Bounds {
                 start: &start,
                 end: Some(bounds.start),
             };
-            let (passed, cost) = self.count_uncached(between, at);
+            let (passed, cost) = self.count_uncached(between, at)?;
             self.counts.insert(bounds, at, count - passed);
-            return (count - passed, cost);
+            return Ok((count - passed, cost));
         }
-        let (count, cost) = self.count_uncached(bounds, at);
+        let (count, cost) = self.count_uncached(bounds, at)?;
         if cost >= CHEAP_KEYS {
             self.counts.insert(bounds, at, count);
         }
-        (count, cost)
+        Ok((count, cost))
     }
 
-    fn count_uncached(&self, bounds: Bounds<'_>, at: i64) -> (usize, usize) {
+    fn count_uncached(&self, bounds: Bounds<'_>, at: i64) -> Loaded<(usize, usize)> {
         let (count, mut cost) = (Cell::new(0), 0);
         let enter = |subtree: &Subtree| {
             let unchanged = subtree.inside && subtree.span.flipped <= at;
@@ -106,7 +107,7 @@ impl IndexView {
             cost += 1;
             count.set(count.get() + usize::from(entry.value.get(at).is_some()));
             ControlFlow::Continue(())
-        });
-        (count.get(), cost)
+        })?;
+        Ok((count.get(), cost))
     }
 }

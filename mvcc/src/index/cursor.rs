@@ -1,66 +1,107 @@
 //! Index lookups for lazy iterators: scans in either direction, and a key's writes by position.
 
+use std::cmp::Ordering;
 use std::ops::{ControlFlow, Range};
 
 use varve_backend::Direction;
 
 use super::IndexView;
+use super::pager::Loaded;
 use super::slot::Slot;
 use super::tree::{Bounds, KeyParts, LazyLocator, Order, Subtree};
 use crate::key_history::Entry;
 use crate::revision::Revision;
 
+/// The writes of one key. Later writes, compactions and evictions do not affect them.
+#[derive(Debug)]
+pub(crate) struct Writes {
+    slot: Slot,
+    /// The positions that [`entry`](Self::entry) accepts, oldest first.
+    pub positions: Range<usize>,
+    /// What the newest record weighs.
+    pub weight: u32,
+}
+
+impl Writes {
+    pub(crate) fn entry(&self, position: usize) -> Entry {
+        self.slot.entry(position)
+    }
+
+    pub(crate) fn position_of(&self, revision: Revision) -> Option<usize> {
+        let Range { mut start, mut end } = self.positions;
+        while start < end {
+            let middle = start.midpoint(end);
+            match self.entry(middle).revision.cmp(&revision) {
+                Ordering::Less => start = middle + 1,
+                Ordering::Greater => end = middle,
+                Ordering::Equal => return Some(middle),
+            }
+        }
+        None
+    }
+}
+
 impl IndexView {
-    /// The row of `key` at revision `at`, and its locator.
-    pub(crate) fn locate(&self, key: &[u8], at: i64) -> Option<(Revision, LazyLocator<'_>)> {
-        let (slot, locator) = self.tree.get_located(key)?;
-        Some((slot.get(at)?.revision, locator))
+    /// Passes the put of `key` that is visible at revision `at`, and its locator, to `read`.
+    #[inline]
+    pub(crate) fn locate<T>(
+        &self,
+        key: &[u8],
+        at: i64,
+        read: impl FnOnce(&Entry, LazyLocator<'_>) -> T,
+    ) -> Loaded<Option<T>> {
+        let read = |slot: &Slot, _, locator: LazyLocator<'_>| {
+            slot.put_at(at).map(|put| read(&put, locator))
+        };
+        Ok(self.tree.get(key, read)?.flatten())
     }
 
     /// Calls `f` with each key in `bounds` that exists at revision `at`, until it breaks.
     ///
-    /// `f` also receives the key's row, its locator and a size estimate: the size of its newest record.
-    pub(crate) fn scan<'t>(
-        &'t self,
+    /// `f` also receives the key's put, its locator and a size estimate: the size of its newest record.
+    pub(crate) fn scan(
+        &self,
         bounds: Bounds<'_>,
         at: i64,
         direction: Direction,
-        mut f: impl FnMut(KeyParts<'t>, Revision, LazyLocator<'t>, u32) -> ControlFlow<()>,
-    ) {
+        mut f: impl FnMut(KeyParts<'_>, &Entry, LazyLocator<'_>, u32) -> ControlFlow<()>,
+    ) -> Loaded<()> {
         let order = match direction {
             Direction::Forward => Order::Forward,
             Direction::Backward => Order::Backward,
         };
         let enter = |subtree: &Subtree| subtree.may_exist_at(at);
         self.tree
-            .walk(bounds, order, enter, |entry| match entry.value.get(at) {
-                Some(found) => f(entry.key, found.revision, entry.locator, entry.weight),
+            .walk(bounds, order, enter, |entry| match entry.value.put_at(at) {
+                Some(put) => f(entry.key, &put, entry.locator, entry.weight),
                 None => ControlFlow::Continue(()),
-            });
+            })
     }
 
-    /// Positions of the writes of `key` up to revision `at` that survive a compaction at `compacted`.
+    /// The writes of `key` up to revision `at` that survive a compaction at `compacted`.
     ///
-    /// A view's histories are append-only, so positions are stable. A view taken during a compaction can
-    /// still list writes whose rows are already deleted, which is why those are excluded.
-    pub(crate) fn write_positions(&self, key: &[u8], compacted: i64, at: i64) -> Range<usize> {
-        match self.tree.get(key) {
-            None => 0..0,
-            Some((Slot::One(one), _)) => {
-                usize::from(one.entry().dies_as_newest(compacted))..usize::from(one.main() <= at)
-            }
-            Some((Slot::Many(history), _)) => {
-                let history = history.lock();
-                history.dying_at(compacted)..history.up_to(at)
-            }
-        }
+    /// A view taken during a compaction can still list writes whose rows are already deleted, which is why those are
+    /// excluded.
+    pub(crate) fn writes(&self, key: &[u8], compacted: i64, at: i64) -> Loaded<Option<Writes>> {
+        self.tree.get(key, |slot, weight, _| Writes {
+            slot: slot.clone(),
+            positions: slot.positions(compacted, at),
+            weight,
+        })
     }
 
-    /// The write of `key` at one of its [`write_positions`](Self::write_positions).
-    pub(crate) fn write_at_position(&self, key: &[u8], position: usize) -> Option<Entry> {
-        Some(match self.tree.get(key)?.0 {
-            Slot::One(one) => one.entry(),
-            Slot::Many(history) => history.lock().entry(position),
-        })
+    /// The number of all keys' [`writes`](Self::writes). This reads every node that is not in memory.
+    pub(crate) fn count_writes(&self, compacted: i64, at: i64) -> Loaded<usize> {
+        let mut count = 0;
+        self.tree.walk(
+            Bounds::ALL,
+            Order::Forward,
+            |_| true,
+            |entry| {
+                count += entry.value.positions(compacted, at).len();
+                ControlFlow::Continue(())
+            },
+        )?;
+        Ok(count)
     }
 }

@@ -18,6 +18,8 @@ use std::ops::Range;
 
 use smallvec::SmallVec;
 
+use crate::varint::{self, Input};
+
 /// Keys in ascending order.
 #[derive(Debug, Default)]
 pub(super) struct Keys {
@@ -73,7 +75,7 @@ pub(super) type Parts<'a> = [&'a [u8]; 2];
 fn beyond([a, b]: Parts<'_>, len: usize) -> Parts<'_> {
     match a.get(len..) {
         Some(a) => [a, b],
-        None => [&[], &b[len - a.len()..]],
+        None => [&[], b.get(len - a.len()..).unwrap_or_default()],
     }
 }
 
@@ -130,6 +132,40 @@ impl Keys {
     /// Key `i`, whole.
     pub(super) fn to_vec(&self, i: usize) -> Vec<u8> {
         self.parts(i).concat()
+    }
+
+    /// Appends the number of keys, the lengths of the prefix and of each suffix, and their bytes.
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        varint::put_len(out, self.len());
+        varint::put_len(out, self.prefix_len());
+        for i in 0..self.len() {
+            varint::put_len(out, self.suffix(i).len());
+        }
+        out.extend_from_slice(&self.bytes);
+    }
+
+    /// `None` unless there are at most `max_len` keys, which ascend.
+    pub(super) fn decode(input: &mut Input<'_>, max_len: usize) -> Option<Self> {
+        let len = input.fitting().filter(|len| *len <= max_len)?;
+        let mut keys = Self {
+            prefix_len: input.fitting()?,
+            ..Self::default()
+        };
+        let mut end = keys.prefix_len;
+        for _ in 0..len {
+            end = end.checked_add(input.fitting()?)?;
+            keys.ends.push(end);
+        }
+        keys.bytes = input.take(end as usize)?.to_vec();
+        for i in 0..len {
+            let head = head(keys.suffix(i));
+            let follows = |last: &u32| *last < head || keys.suffix(i - 1) < keys.suffix(i);
+            if !keys.heads.last().is_none_or(follows) {
+                return None;
+            }
+            keys.heads.push(head);
+        }
+        Some(keys)
     }
 
     /// Bytes of memory behind this node's keys.

@@ -13,7 +13,7 @@ mod tests;
 const SMALL: usize = 12;
 
 /// The numbers of the keys in ascending order of the keys, equal ones in ascending order of the numbers.
-pub(super) fn by_key(keys: &[&[u8]]) -> Vec<u32> {
+pub(crate) fn by_key(keys: &[&[u8]]) -> Vec<u32> {
     let count = u32::try_from(keys.len()).expect("keys are sorted in batches");
     let mut order: Vec<(u64, u32)> = (0..count).map(|number| (0, number)).collect();
     sort(&mut order, keys, 0);

@@ -1,12 +1,14 @@
 //! Range queries that use the tree's stamps to visit only the subtrees that can match.
 
+use std::cell::Cell;
 use std::ops::ControlFlow;
 
 use super::IndexView;
+use super::pager::Loaded;
 use super::slot::Slot;
 use super::tree::{Bounds, KeyParts, Order, Subtree, Visited};
 use crate::key_history::Found;
-use crate::revision::RowKey;
+use crate::revision::{Revision, RowKey};
 
 /// A key and its version at the revision of a search.
 #[derive(Clone, Copy, Debug)]
@@ -27,16 +29,16 @@ impl Subtree {
 impl IndexView {
     /// Calls `each` with the keys in `bounds` that exist at revision `at` until it breaks, except in subtrees that
     /// `enter` rejects.
-    pub(crate) fn search<'t>(
-        &'t self,
+    pub(crate) fn search(
+        &self,
         bounds: Bounds<'_>,
         at: i64,
         order: Order<'_>,
         mut enter: impl FnMut(&Subtree) -> bool,
-        mut each: impl FnMut(Version<'t>) -> ControlFlow<()>,
-    ) {
+        mut each: impl FnMut(Version<'_>) -> ControlFlow<()>,
+    ) -> Loaded<()> {
         let enter = |subtree: &Subtree| subtree.may_exist_at(at) && enter(subtree);
-        let each = |entry: Visited<'t, Slot>| match entry.value.get(at) {
+        let each = |entry: Visited<'_, Slot>| match entry.value.get(at) {
             Some(found) => each(Version {
                 key: entry.key,
                 found,
@@ -44,7 +46,7 @@ impl IndexView {
             }),
             None => ControlFlow::Continue(()),
         };
-        self.tree.walk(bounds, order, enter, each);
+        self.tree.walk(bounds, order, enter, each)
     }
 
     /// The rows of the keys in `bounds` with a main revision in `first..=last`, ascending.
@@ -56,7 +58,7 @@ impl IndexView {
         first: i64,
         last: i64,
         budget: usize,
-    ) -> Option<Vec<RowKey>> {
+    ) -> Loaded<Option<Vec<RowKey>>> {
         let (mut rows, mut left) = (Vec::new(), Some(budget));
         let enter =
             |subtree: &Subtree| subtree.span.written >= first && subtree.span.oldest <= last;
@@ -65,10 +67,30 @@ impl IndexView {
             entry.value.rows(first, last, left.unwrap_or(0), &mut rows);
             left = left.and_then(|left| left.checked_sub(1 + rows.len() - before));
             left.map_or(ControlFlow::Break(()), |_| ControlFlow::Continue(()))
-        });
-        left?;
-        rows.sort_unstable();
-        Some(rows)
+        })?;
+        Ok(left.map(|_| {
+            rows.sort_unstable();
+            rows
+        }))
+    }
+
+    /// The rows of at most `count` keys, spread over those that exist at `now`, the revision of the view.
+    pub(crate) fn sample(&self, now: i64, count: usize) -> Loaded<Vec<Revision>> {
+        let (mut rows, to_skip) = (Vec::new(), Cell::new(0_usize));
+        let skips = |keys: usize| {
+            let left = to_skip.get().checked_sub(keys);
+            to_skip.set(left.unwrap_or(to_skip.get()));
+            left.is_some()
+        };
+        let enter = |subtree: &Subtree| !skips(subtree.live);
+        self.search(Bounds::ALL, now, Order::Forward, enter, |version| {
+            if !skips(1) {
+                rows.push(version.found.revision);
+                to_skip.set(self.live_keys() / count);
+            }
+            ControlFlow::Continue(())
+        })?;
+        Ok(rows)
     }
 
     /// The first `limit` rows of `key` with a main revision in `first..=last`.
@@ -78,11 +100,10 @@ impl IndexView {
         first: i64,
         last: i64,
         limit: usize,
-    ) -> Vec<RowKey> {
+    ) -> Loaded<Vec<RowKey>> {
         let mut rows = Vec::new();
-        if let Some((slot, _)) = self.tree.get(key) {
-            slot.rows(first, last, limit, &mut rows);
-        }
-        rows
+        self.tree
+            .get(key, |slot, _, _| slot.rows(first, last, limit, &mut rows))?;
+        Ok(rows)
     }
 }

@@ -7,13 +7,19 @@
 //! what is appended later does not concern it. A compaction makes a new history and leaves the old
 //! one to the snapshots that hold it.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-use super::tree::{Span, Stamped};
+use super::span::Span;
+use super::tree::Value;
 use crate::key_history::{Entry, Found, KeyHistory, Packed};
-use crate::revision::RowKey;
+use crate::revision::{Revision, RowKey};
+use crate::varint::{self, Input};
+
+/// Writes that are encoded per turn at a history's lock.
+const ENTRIES_PER_LOCK: usize = 1024;
 
 /// Versions of one key.
 #[derive(Clone, Debug)]
@@ -21,7 +27,8 @@ pub(super) enum Slot {
     /// One write.
     One(Packed),
     /// More than one, or one that cannot be packed. The lock is held for one push or one search at a time.
-    Many(Arc<Mutex<KeyHistory>>),
+    /// The number is [`Span::due`], so that a compaction need not open every history of a leaf.
+    Many(Arc<Mutex<KeyHistory>>, i64),
 }
 
 const _: () = assert!(
@@ -39,24 +46,22 @@ impl Slot {
     }
 
     pub(super) fn many(versions: KeyHistory) -> Self {
-        Self::Many(Arc::new(Mutex::new(versions)))
+        let due = due_of_history(&versions);
+        Self::Many(Arc::new(Mutex::new(versions)), due)
     }
 
     /// What becomes of a slot (or of nothing) when at least one newer write is added.
-    ///
-    /// A saved index may have taken a key's lease from one of these newer writes, so its flag is cleared.
     pub(super) fn with(was: Option<&Self>, mut newer: impl Iterator<Item = Entry>) -> Self {
         let mut next = || newer.next();
         let first = match was {
-            Some(Self::Many(history)) => {
+            Some(Self::Many(history, _)) => {
                 let mut versions = history.lock();
-                versions.forget_lease_of_last();
                 while let Some(entry) = next() {
                     versions.push(entry);
                 }
-                return Self::Many(Arc::clone(history));
+                return Self::Many(Arc::clone(history), due_of_history(&versions));
             }
-            Some(Self::One(one)) => one.entry().with_unleased(false),
+            Some(Self::One(one)) => one.entry(),
             None => next().expect("the caller has one"),
         };
         let Some(second) = next() else {
@@ -71,13 +76,7 @@ impl Slot {
 
     /// The slot with one more write. A history is appended to in place.
     pub(super) fn pushed(&self, entry: Entry) -> Self {
-        match self {
-            Self::One(one) => Self::many(KeyHistory::of_two(one.entry(), entry)),
-            Self::Many(history) => {
-                history.lock().push(entry);
-                self.clone()
-            }
-        }
+        Self::with(Some(self), std::iter::once(entry))
     }
 
     /// Adds the first `limit` rows whose main revision is in `first..=last` to `rows`.
@@ -87,7 +86,7 @@ impl Slot {
                 rows.push(one.entry().row());
             }
             Self::One(_) => {}
-            Self::Many(history) => {
+            Self::Many(history, _) => {
                 let history = history.lock();
                 if history.last().revision.main >= first {
                     let positions = history.up_to(first.saturating_sub(1))..history.up_to(last);
@@ -97,11 +96,25 @@ impl Slot {
         }
     }
 
-    /// Adds all writes to `all`, oldest first.
-    pub(super) fn list(&self, all: &mut Vec<Entry>) {
+    /// The positions of the writes up to revision `at` that survive a compaction at `compacted`. A history is
+    /// append-only, so they are stable.
+    pub(super) fn positions(&self, compacted: i64, at: i64) -> Range<usize> {
         match self {
-            Self::One(one) => all.push(one.entry()),
-            Self::Many(history) => all.extend(history.lock().entries()),
+            Self::One(one) => {
+                usize::from(one.entry().dies_as_newest(compacted))..usize::from(one.main() <= at)
+            }
+            Self::Many(history, _) => {
+                let history = history.lock();
+                history.dying_at(compacted)..history.up_to(at)
+            }
+        }
+    }
+
+    /// The write at one of its [`positions`](Self::positions).
+    pub(super) fn entry(&self, position: usize) -> Entry {
+        match self {
+            Self::One(one) => one.entry(),
+            Self::Many(history, _) => history.lock().entry(position),
         }
     }
 
@@ -110,8 +123,14 @@ impl Slot {
     pub(super) fn write_at(&self, at: i64) -> Option<Entry> {
         match self {
             Self::One(one) => (one.main() <= at).then(|| one.entry()),
-            Self::Many(history) => history.lock().write_at(at),
+            Self::Many(history, _) => history.lock().write_at(at),
         }
+    }
+
+    /// The same, unless it is a deletion.
+    #[inline]
+    pub(super) fn put_at(&self, at: i64) -> Option<Entry> {
+        self.write_at(at).filter(|entry| !entry.is_tombstone())
     }
 
     /// The version visible at main revision `at`.
@@ -120,62 +139,122 @@ impl Slot {
         self.write_at(at)?.found()
     }
 
-    /// Adds what a compaction at `at` removes to `dead`. What is left of the slot, and whether that is less
-    /// than before.
-    pub(super) fn compacted(&self, at: i64, dead: &mut Vec<RowKey>) -> Compacted {
-        match self {
-            Self::One(one) if one.entry().dies_as_newest(at) => {
-                dead.push(one.entry().row());
-                Compacted::Gone
-            }
-            Self::One(_) => Compacted::Same,
-            Self::Many(history) => {
-                let versions = history.lock();
-                let dying = versions.dying_at(at);
-                if dying == 0 {
-                    return Compacted::Same;
-                }
-                dead.extend(versions.entries().take(dying).map(|entry| entry.row()));
-                match versions.without_oldest(dying) {
-                    None => Compacted::Gone,
-                    Some(left) if left.len() == 1 => Compacted::Left(Self::of(left.last())),
-                    Some(left) => Compacted::Left(Self::many(left)),
-                }
-            }
-        }
+    /// Adds the rows that a compaction at `at` removes to `dead`, and returns the rest. The slot is due at `at`.
+    pub(super) fn compacted(&self, at: i64, dead: &mut Vec<RowKey>) -> Option<Self> {
+        let Self::Many(history, _) = self else {
+            dead.push(self.entry(0).row());
+            return None;
+        };
+        let versions = history.lock();
+        let dying = versions.dying_at(at);
+        dead.extend(versions.entries().take(dying).map(|entry| entry.row()));
+        let left = versions.without_oldest(dying)?;
+        Some(match left.len() {
+            1 => Self::of(left.last()),
+            _ => Self::many(left),
+        })
     }
+}
 
-    /// Memory behind the slot, in bytes.
-    pub(super) fn heap_bytes(&self) -> usize {
+impl Value for Slot {
+    fn heap_bytes(&self) -> usize {
         match self {
             Self::One(_) => 0,
             // Two reference counts stand before the history.
-            Self::Many(history) => {
+            Self::Many(history, _) => {
                 2 * size_of::<usize>()
                     + size_of::<Mutex<KeyHistory>>()
                     + history.lock().heap_bytes()
             }
         }
     }
-}
 
-impl Stamped for Slot {
     fn span(&self) -> Span {
-        match self {
+        let due = self.due();
+        let span = match self {
             Self::One(one) => span_of(one.entry(), one.main()),
-            Self::Many(history) => {
-                let history = history.lock();
-                incarnations(&history).fold(Span::EMPTY, Span::union)
-            }
-        }
+            Self::Many(history, _) => incarnations(&history.lock()).fold(Span::EMPTY, Span::union),
+        };
+        Span { due, ..span }
     }
 
     fn newest_span(&self) -> Span {
         match self {
             Self::One(_) => self.span(),
-            Self::Many(history) => incarnations(&history.lock()).next().unwrap_or(Span::EMPTY),
+            Self::Many(history, due) => Span {
+                due: *due,
+                ..incarnations(&history.lock()).next().unwrap_or(Span::EMPTY)
+            },
         }
     }
+
+    #[inline]
+    fn due(&self) -> i64 {
+        match self {
+            Self::One(one) => due_of(one.entry(), None),
+            Self::Many(_, due) => *due,
+        }
+    }
+
+    #[inline]
+    fn encode(&self, until: i64, previous: &mut Revision, out: &mut Vec<u8>) {
+        match self {
+            Self::One(one) => {
+                varint::put(out, 1);
+                one.entry().encode(previous, out);
+            }
+            Self::Many(history, _) => {
+                let len = history.lock().up_to(until);
+                varint::put_len(out, len);
+                // The writer must not wait for all of a long history.
+                for start in (0..len).step_by(ENTRIES_PER_LOCK) {
+                    let history = history.lock();
+                    for i in start..len.min(start + ENTRIES_PER_LOCK) {
+                        history.entry(i).encode(previous, out);
+                    }
+                }
+            }
+        }
+    }
+
+    #[inline]
+    fn decode(
+        until: i64,
+        is_live: bool,
+        previous: &mut Revision,
+        input: &mut Input<'_>,
+    ) -> Option<Self> {
+        let len = input.number().filter(|len| *len > 0)?;
+        let mut last = Entry::decode(previous, input)?;
+        let mut versions: Option<KeyHistory> = None;
+        for _ in 1..len {
+            let next =
+                Entry::decode(previous, input).filter(|next| next.revision > last.revision)?;
+            match &mut versions {
+                Some(versions) => versions.push(next),
+                None => versions = Some(KeyHistory::of_two(last, next)),
+            }
+            last = next;
+        }
+        let is_valid = last.revision.main <= until && last.is_tombstone() != is_live;
+        is_valid.then(|| versions.map_or_else(|| Self::of(last), Self::many))
+    }
+}
+
+/// The first revision at which a compaction removes a key's oldest write. A tombstone stays at its own revision.
+fn due_of(oldest: Entry, second: Option<Entry>) -> i64 {
+    let superseded = second.map_or(Span::NEVER, |second| second.revision.main);
+    if oldest.is_tombstone() {
+        return superseded.min(oldest.revision.main.saturating_add(1));
+    }
+    superseded
+}
+
+pub(super) fn due_of_history(history: &KeyHistory) -> i64 {
+    due_of(
+        history.entry(0),
+        (history.len() > 1).then(|| history.entry(1)),
+    )
 }
 
 /// The span of each deletion and of each run of puts between two deletions, newest first.
@@ -206,14 +285,6 @@ fn span_of(entry: Entry, flipped: i64) -> Span {
         written: main,
         min_version: version.min(1),
         max_version: version,
+        due: Span::NEVER,
     }
-}
-
-/// What a compaction leaves of a slot.
-pub(super) enum Compacted {
-    /// Everything.
-    Same,
-    /// Nothing: the key leaves the index.
-    Gone,
-    Left(Slot),
 }

@@ -1,8 +1,20 @@
 use std::collections::BTreeMap;
 
 use proptest::prelude::*;
+use varve_backend::Engine;
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_vfs::SimFs;
 
 use super::*;
+
+/// An engine that provides index files.
+pub(super) fn engine() -> Arc<dyn Engine> {
+    let options = BtreeOptions {
+        sidecars: true,
+        ..BtreeOptions::default()
+    };
+    Arc::new(BtreeEngine::open_standalone(SimFs::new().shared(), "/db", options).unwrap())
+}
 
 /// Every write ever made, and what compactions deleted: the definition, without any cleverness.
 #[derive(Clone, Default)]
@@ -52,7 +64,7 @@ impl Model {
 
 fn compact(index: &mut Index, at: i64, limit: usize) -> Vec<RowKey> {
     let mut dead = Vec::new();
-    while !index.compact_some(at, limit, &mut dead) {}
+    while !index.compact_some(at, limit, &mut dead).unwrap() {}
     dead.sort();
     dead
 }
@@ -65,6 +77,7 @@ enum Step {
     Compact(u8),
     Reopen(u8),
     View,
+    Evict,
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -75,6 +88,7 @@ fn step() -> impl Strategy<Value = Step> {
         2 => any::<u8>().prop_map(Step::Compact),
         1 => any::<u8>().prop_map(Step::Reopen),
         2 => Just(Step::View),
+        3 => Just(Step::Evict),
     ]
 }
 
@@ -84,8 +98,8 @@ fn weight(revision: Revision) -> u32 {
 }
 
 /// As opening does it: rows in their order, so many at once.
-fn restored(model: &Model, at_once: usize) -> Index {
-    let mut index = Index::new();
+fn restored(model: &Model, at_once: usize, pager: &Arc<Pager>) -> Index {
+    let mut index = Index::empty(pager);
     let rows: Vec<Row<'_>> = model
         .writes
         .iter()
@@ -101,7 +115,7 @@ fn restored(model: &Model, at_once: usize) -> Index {
         })
         .collect();
     for rows in rows.chunks(at_once) {
-        index.restore(rows);
+        index.restore(rows).unwrap();
     }
     index
 }
@@ -112,7 +126,9 @@ proptest! {
     fn an_index_finds_and_forgets_as_the_list_of_writes_says(
         steps in proptest::collection::vec(step(), 1..300),
     ) {
-        let mut index = Index::new();
+        let engine = engine();
+        let pager = || Pager::new(Some(&engine), Some(0)).temporary();
+        let mut index = Index::empty(&pager());
         let mut model = Model::default();
         let (mut main, mut sub, mut compacted) = (2, 0, -1);
         let mut views: Vec<(IndexView, Model, i64, i64)> = Vec::new();
@@ -124,10 +140,10 @@ proptest! {
                     sub += 1;
                     let before = model.get(&key, i64::MAX);
                     let mut found = None;
-                    index.put(&key, revision, false, |put| {
+                    index.put((&key, b"value"), revision, false, |put| {
                         found = Some(put);
                         weight(revision)
-                    });
+                    }).unwrap();
                     let (created, version) = before.map_or((main, 1), |b| (b.created, b.version + 1));
                     prop_assert_eq!(found, Some(Found { revision, created, version, unleased: false }));
                     model.writes.insert(RowKey::put(revision), key.to_vec());
@@ -137,7 +153,7 @@ proptest! {
                     let key = [b'k', key];
                     let revision = Revision::new(main, sub);
                     let expected = model.get(&key, i64::MAX).is_some();
-                    prop_assert_eq!(index.tombstone(&key, revision), expected);
+                    prop_assert_eq!(index.tombstone(&key, revision), Ok(expected));
                     if expected {
                         sub += 1;
                         model.writes.insert(RowKey::tombstone(revision), key.to_vec());
@@ -151,7 +167,11 @@ proptest! {
                         prop_assert_eq!(compact(&mut index, at, 1 + usize::from(back)), model.compact(at));
                     }
                 }
-                Step::Reopen(at_once) => index = restored(&model, 1 + usize::from(at_once)),
+                Step::Reopen(at_once) => index = restored(&model, 1 + usize::from(at_once), &pager()),
+                Step::Evict => if sub == 0 && index.keys() > 0 {
+                    index.trim(main - 1);
+                    prop_assert_eq!(index.memory_bytes(), 0);
+                },
                 Step::View => if sub == 0 {
                     views.push((index.view(), model.clone(), main - 1, compacted));
                 },
@@ -163,7 +183,7 @@ proptest! {
                 let mut expected = Vec::new();
                 for key in 0..12 {
                     let key = [b'k', key];
-                    prop_assert_eq!(view.get(&key, at), model.get(&key, at));
+                    prop_assert_eq!(view.get(&key, at), Ok(model.get(&key, at)));
                     expected.extend(model.get(&key, at).map(|found| (key.to_vec(), found)));
                 }
                 let mut all = Vec::new();
@@ -171,14 +191,14 @@ proptest! {
                 view.search(bounds, at, Order::Forward, |_| true, |version| {
                     all.push((version.key.to_vec(), version.found));
                     ControlFlow::Continue(())
-                });
-                prop_assert_eq!(view.any_at(at), !expected.is_empty());
+                }).unwrap();
+                prop_assert_eq!(view.any_at(at), Ok(!expected.is_empty()));
                 if at == *revision {
-                    prop_assert_eq!(view.count_live(bounds), expected.len());
+                    prop_assert_eq!(view.count_live(bounds), Ok(expected.len()));
                     for limit in 0..=expected.len() + 1 {
                         let first = expected.iter().take(limit);
                         let weights = first.map(|(_, found)| u64::from(weight(found.revision)));
-                        let known = view.weight(bounds, limit, *revision);
+                        let known = view.weight(bounds, limit, *revision).unwrap();
                         prop_assert!(known.is_none_or(|known| known == weights.sum::<u64>()));
                         prop_assert!(known.is_some() || *revision < main);
                     }
@@ -190,14 +210,19 @@ proptest! {
 }
 
 #[test]
-fn a_compaction_forgets_its_queue() {
+fn a_compaction_packs_the_last_version_into_its_leaf() {
     let mut index = Index::new();
     for main in 2..1000 {
-        index.put(b"hot", Revision::new(main, 0), true, |_| 1);
+        index
+            .put((b"hot", b"value"), Revision::new(main, 0), true, |_| 1)
+            .unwrap();
     }
     assert_eq!(compact(&mut index, 999, 100).len(), 997);
-    assert!(index.superseding.is_empty() && index.tombstones.is_empty());
-    assert!(matches!(index.tree.get(b"hot"), Some((Slot::One(_), 1))));
+    let is_packed = index
+        .tree
+        .get(b"hot", |slot, _, _| matches!(slot, Slot::One(_)));
+    assert_eq!(is_packed, Ok(Some(true)));
+    assert_eq!(index.compact_some(i64::MAX, 0, &mut Vec::new()), Ok(true));
 }
 
 fn numbered(n: i64) -> [u8; 8] {
@@ -209,16 +234,20 @@ fn a_paginated_list_at_a_past_revision_checks_each_key_about_twice() {
     let mut index = Index::new();
     let keys = 20_000;
     for n in 0..keys {
-        index.put(&numbered(n), Revision::new(2, n), true, |_| 1);
+        index
+            .put((&numbered(n), b"value"), Revision::new(2, n), true, |_| 1)
+            .unwrap();
     }
     let all = Bounds {
         start: b"",
         end: None,
     };
     for n in 0..keys {
-        index.put(&numbered(n), Revision::new(3, n), true, |_| 1);
+        index
+            .put((&numbered(n), b"value"), Revision::new(3, n), true, |_| 1)
+            .unwrap();
     }
-    let (count, cost) = index.view().count_and_cost(all, 2);
+    let (count, cost) = index.view().count_and_cost(all, 2).unwrap();
     assert_eq!(count, 20_000);
     assert!(
         cost <= 64,
@@ -227,7 +256,7 @@ fn a_paginated_list_at_a_past_revision_checks_each_key_about_twice() {
 
     // Every leaf loses a key.
     for n in (0..keys).step_by(10) {
-        assert!(index.tombstone(&numbered(n), Revision::new(4, n)));
+        assert!(index.tombstone(&numbered(n), Revision::new(4, n)).unwrap());
     }
     let mut total = 0;
     for page in (0..keys).step_by(100) {
@@ -237,7 +266,7 @@ fn a_paginated_list_at_a_past_revision_checks_each_key_about_twice() {
                 start: &numbered(page),
                 end: None,
             };
-            let (count, cost) = index.view().count_and_cost(rest, at);
+            let (count, cost) = index.view().count_and_cost(rest, at).unwrap();
             assert_eq!(i64::try_from(count).unwrap(), keys - page);
             total += cost;
         }
@@ -249,15 +278,26 @@ fn a_paginated_list_at_a_past_revision_checks_each_key_about_twice() {
 fn a_search_skips_deleted_keys_and_unchanged_ranges() {
     let mut index = Index::new();
     for n in 0..20_000 {
-        index.put(&numbered(n), Revision::new(2, n), true, |_| 1);
+        index
+            .put((&numbered(n), b"value"), Revision::new(2, n), true, |_| 1)
+            .unwrap();
     }
     let most = Bounds {
         start: &numbered(0),
         end: Some(&numbered(19_990)),
     };
     let mut sub = 0..;
-    index.tombstone_range(most, |_| Revision::new(3, sub.next().unwrap()));
-    index.put(&numbered(19_995), Revision::new(4, 0), true, |_| 1);
+    index
+        .tombstone_range(most, |_| Revision::new(3, sub.next().unwrap()))
+        .unwrap();
+    index
+        .put(
+            (&numbered(19_995), b"value"),
+            Revision::new(4, 0),
+            true,
+            |_| 1,
+        )
+        .unwrap();
     let (view, all) = (
         index.view(),
         Bounds {
@@ -273,12 +313,42 @@ fn a_search_skips_deleted_keys_and_unchanged_ranges() {
     view.search(all, 4, Order::Forward, enter, |_| {
         found += 1;
         ControlFlow::Continue(())
-    });
+    })
+    .unwrap();
     assert_eq!(found, 10);
     assert!(entered < 10, "{entered} subtrees were entered");
     assert_eq!(
-        view.changes(all, 4, 4, 100),
+        view.changes(all, 4, 4, 100).unwrap(),
         Some(vec![RowKey::put(Revision::new(4, 0))])
     );
-    assert_eq!(view.changes(all, 3, 4, 100), None);
+    assert_eq!(view.changes(all, 3, 4, 100), Ok(None));
+}
+
+#[test]
+fn long_histories_get_leaves_of_their_own() {
+    let engine = engine();
+    let mut index = Index::empty(&Pager::new(Some(&engine), Some(0)));
+    for main in 2..1000 {
+        for n in 0..64 {
+            index
+                .put(
+                    (&numbered(n), b"value"),
+                    Revision::new(main, n),
+                    true,
+                    |_| 1,
+                )
+                .unwrap();
+        }
+    }
+    index.trim(999);
+    index
+        .put(
+            (&numbered(7), b"value"),
+            Revision::new(1000, 0),
+            true,
+            |_| 1,
+        )
+        .unwrap();
+    assert!(index.memory_bytes() < 100 << 10, "{}", index.memory_bytes());
+    assert_eq!(index.view().count_writes(-1, 1000), Ok(64 * 998 + 1));
 }

@@ -3,6 +3,9 @@
 //! Changed on the apply thread under the writer's lock; clones are read on any thread without one.
 //! Used by `index` alone, which decides what a value is and what it weighs: nothing if it is not live.
 //!
+//! Any node may be in the file only. Readers load it when they reach it. The writer loads the path to an entry before it
+//! changes anything, so a failed load leaves the tree valid.
+//!
 //! # Invariants
 //!
 //! 1. All leaves are at one depth; an inner node has one key fewer than children, and key `i` is at
@@ -12,35 +15,42 @@
 //! 4. Whether an entry is live never changes in a node that a snapshot shares. What a live one weighs does: copying
 //!    the way to it would cost more than the write itself.
 //! 5. A node's stamps cover every value in its subtree.
+//! 6. If a node is [clean](Node::clean_page), so is its subtree, and the newest flush has its page.
 //!
-//! `tests.rs` checks all but the fourth after every step of a random history, against a `BTreeMap`.
+//! `tests.rs` checks the first three and the fifth after every step of a random history, against a `BTreeMap`.
 
 use std::mem::take;
 use std::sync::Arc;
 
 use super::keys::{Keys, Parts, common_parts_len, make_room};
+use super::page::{Counts, MAX_DEPTH, Page};
+use super::pager::{Loaded, Pin};
+use super::span::Span;
 
-mod build;
+mod child;
+mod codec;
+mod flush;
 mod locators;
 mod merge;
-mod remove;
+mod prune;
+mod residency;
 mod retire;
 mod stamps;
 #[cfg(test)]
 mod tests;
+mod value;
 mod walk;
 mod weight;
 
-pub(super) use build::Builder;
-pub(crate) use locators::LazyLocator;
+use child::{Child, Held, Origin};
 use locators::Locators;
-pub(crate) use stamps::Span;
-pub(super) use stamps::Stamped;
+pub(crate) use locators::{LazyLocator, LocatorSet};
+pub(super) use residency::Eviction;
 use stamps::Stamps;
+pub(super) use value::Value;
 pub(super) use walk::Visited;
 pub(crate) use walk::{Order, Subtree};
-pub(crate) use weight::Live;
-use weight::{Newest, Sum, Weight};
+use weight::{Live, Newest, Weight};
 
 /// Entries of a leaf, at most. A change copies one node per level, so small nodes make cheap writes and
 /// large ones make less overhead per key; 64 measured best.
@@ -53,26 +63,16 @@ const MAX_CHILDREN: usize = 16;
 /// A node with more key bytes than this splits early, so that long keys do not make long copies.
 const MAX_KEY_BYTES: usize = 16 << 10;
 
-/// Number of entries in a subtree.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Counts {
-    /// All entries.
-    pub keys: usize,
-    /// Entries that are live.
-    pub live: usize,
-}
-
 /// The tree. Cloning takes a snapshot.
 #[derive(Clone, Debug)]
 pub(super) struct Tree<V> {
-    root: Arc<Node<V>>,
+    root: Child<V>,
+    /// Protects the pages that the tree refers to.
+    pub pin: Arc<Pin>,
     reweighed: Newest,
     /// The newest key came behind all others: the next one probably does.
     appending: bool,
 }
-
-/// More levels than a tree of half-full nodes can have in any memory.
-const MAX_DEPTH: usize = 24;
 
 /// Where a key is or belongs, for a change that follows at once.
 #[derive(Clone, Copy, Debug)]
@@ -84,6 +84,8 @@ pub(super) struct Place {
     at: Result<usize, usize>,
     /// The key is behind all others.
     last: bool,
+    /// Replacing the entry also splits its leaf.
+    splits: bool,
 }
 
 impl Place {
@@ -92,14 +94,15 @@ impl Place {
         depth: 0,
         at: Err(0),
         last: true,
+        splits: false,
     };
 
     /// Goes down to child `i`.
-    fn step<'t, V>(&mut self, inner: &'t Inner<V>, i: usize) -> &'t Node<V> {
+    fn step<'t, V>(&mut self, inner: &'t Inner<V>, i: usize) -> &'t Child<V> {
         self.children[self.depth] = u8::try_from(i).expect("an inner node has few children");
         self.depth += 1;
         self.last &= i + 1 == inner.children.len();
-        &inner.children[i].node
+        &inner.children[i]
     }
 }
 
@@ -117,6 +120,7 @@ struct Leaf<V> {
     weights: Vec<Weight>,
     locators: Locators,
     stamps: Stamps,
+    origin: Origin,
 }
 
 #[derive(Clone, Debug)]
@@ -125,13 +129,7 @@ struct Inner<V> {
     keys: Keys,
     children: Vec<Child<V>>,
     stamps: Stamps,
-}
-
-#[derive(Clone, Debug)]
-struct Child<V> {
-    node: Arc<Node<V>>,
-    counts: Counts,
-    weight: Sum,
+    origin: Origin,
 }
 
 struct Split<V> {
@@ -188,6 +186,13 @@ pub(crate) struct Bounds<'a> {
     pub end: Option<&'a [u8]>,
 }
 
+impl Bounds<'_> {
+    pub(crate) const ALL: Self = Self {
+        start: b"",
+        end: None,
+    };
+}
+
 /// The shortest key that parts a leaf's last key from the next one's first: it makes searches short.
 fn separator(last: Parts<'_>, next: Parts<'_>) -> Vec<u8> {
     let mut key = next.concat();
@@ -195,67 +200,73 @@ fn separator(last: Parts<'_>, next: Parts<'_>) -> Vec<u8> {
     key
 }
 
-impl<V: Clone + Stamped> Tree<V> {
-    pub(super) fn new() -> Self {
+impl<V: Value> Tree<V> {
+    /// The tree below `root`, or an empty one.
+    pub(super) fn new(pin: Arc<Pin>, root: Option<Arc<Page>>) -> Self {
         Self {
-            root: Arc::new(Node::Leaf(Leaf {
-                keys: Keys::default(),
-                values: Vec::new(),
-                weights: Vec::new(),
-                locators: Locators::default(),
-                stamps: Stamps::default(),
-            })),
+            root: root.map_or_else(|| Child::of(Node::Leaf(Leaf::empty())), Child::stored),
+            pin,
             reweighed: Newest::default(),
             appending: false,
         }
     }
 
     pub(super) fn counts(&self) -> Counts {
-        self.root.counts()
+        self.root.counts
     }
 
-    /// The value of `key` and what it weighs.
-    pub(super) fn get(&self, key: &[u8]) -> Option<(&V, u32)> {
-        let (leaf, i) = self.entry(key)?;
-        Some((&leaf.values[i], leaf.weights[i].get()))
-    }
-
-    /// The value of `key` and its row locator.
-    pub(super) fn get_located(&self, key: &[u8]) -> Option<(&V, LazyLocator<'_>)> {
-        let (leaf, i) = self.entry(key)?;
-        Some((&leaf.values[i], leaf.locators.at(i)))
-    }
-
+    /// Passes the value of `key`, its weight and its row locator to `read`.
     #[inline]
-    fn entry(&self, key: &[u8]) -> Option<(&Leaf<V>, usize)> {
-        let mut node = &*self.root;
+    pub(super) fn get<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&V, u32, LazyLocator<'_>) -> T,
+    ) -> Loaded<Option<T>> {
+        let mut child = &self.root;
+        let mut transient;
         loop {
+            let node = match child.read(&self.pin)? {
+                Held::Resident(node) => node,
+                Held::Transient(node) => {
+                    transient = node;
+                    break;
+                }
+            };
             match node {
-                Node::Inner(inner) => node = &inner.children[inner.child_of(key)].node,
-                Node::Leaf(leaf) => return Some((leaf, leaf.keys.search(key).ok()?)),
+                Node::Inner(inner) => child = &inner.children[inner.child_of(key)],
+                Node::Leaf(leaf) => return Ok(leaf.get(key, read)),
             }
+        }
+        loop {
+            transient = match &*transient {
+                Node::Inner(inner) => match inner.children[inner.child_of(key)].location() {
+                    child::Location::File(page) => Arc::new(Node::read(page, &self.pin.pager)?),
+                    child::Location::Memory(node) => Arc::clone(node),
+                },
+                Node::Leaf(leaf) => return Ok(leaf.get(key, read)),
+            };
         }
     }
 
     /// Looks for `key` in order to change it: its place, and what is there.
-    pub(super) fn find(&mut self, key: &[u8]) -> (Place, Option<(&V, u32)>) {
+    pub(super) fn find(&mut self, key: &[u8]) -> Loaded<(Place, Option<(&V, u32)>)> {
         if self.appending {
             if let Some(place) = self.place_behind_all(key) {
-                return (place, None);
+                return Ok((place, None));
             }
             self.appending = false;
         }
         let mut place = Place::ROOT;
-        let mut node = &*self.root;
+        let mut child = &self.root;
         loop {
-            match node {
-                Node::Inner(inner) => node = place.step(inner, inner.child_of(key)),
+            match child.load(&self.pin)? {
+                Node::Inner(inner) => child = place.step(inner, inner.child_of(key)),
                 Node::Leaf(leaf) => {
                     place.at = leaf.keys.search(key);
                     place.last &= place.at == Err(leaf.values.len());
                     let found = place.at.ok();
                     let found = found.map(|i| (&leaf.values[i], leaf.weights[i].get()));
-                    return (place, found);
+                    return Ok((place, found));
                 }
             }
         }
@@ -264,10 +275,10 @@ impl<V: Clone + Stamped> Tree<V> {
     /// The place behind the last key, if `key` belongs there: one comparison instead of a search.
     fn place_behind_all(&self, key: &[u8]) -> Option<Place> {
         let mut place = Place::ROOT;
-        let mut node = &*self.root;
+        let mut child = &self.root;
         loop {
-            match node {
-                Node::Inner(inner) => node = place.step(inner, inner.children.len() - 1),
+            match child.resident()? {
+                Node::Inner(inner) => child = place.step(inner, inner.children.len() - 1),
                 Node::Leaf(leaf) => {
                     place.at = Err(leaf.values.len());
                     return leaf.keys.is_behind_last(key).then_some(place);
@@ -280,68 +291,53 @@ impl<V: Clone + Stamped> Tree<V> {
     /// not changed since. What is not live weighs 0.
     pub(super) fn insert_at(&mut self, place: &Place, key: &[u8], value: V, weight: u32) {
         self.appending = place.last;
-        let inserted = Node::insert(&mut self.root, place, 0, key, value, weight);
+        let inserted = self.root.edit().insert(place, 0, key, value, weight);
         let Some(split) = inserted.split else {
-            return;
+            return self.root.add(inserted.key, inserted.weight);
         };
-        let left = Child::of(Arc::clone(&self.root));
+        self.root.count();
         let mut keys = Keys::default();
         keys.insert(0, &split.separator);
-        let children = vec![left, Child::of(Arc::new(split.right))];
-        self.root = Arc::new(Node::Inner(Inner::of(keys, children)));
+        let children = vec![self.root.clone(), Child::of(split.right)];
+        self.root = Child::of(Node::Inner(Inner::of(keys, children)));
     }
 
-    /// Removes the entry at a place that [`find`](Self::find) returned. The tree has not changed since.
-    pub(super) fn remove_at(&mut self, place: &Place) {
-        Node::remove(&mut self.root, place, 0);
-        while let Node::Inner(inner) = &*self.root
-            && let [only] = &inner.children[..]
-        {
-            self.root = Arc::clone(&only.node);
+    /// Halves the leaf that has `key` and at least one other entry.
+    pub(super) fn split_leaf(&mut self, key: &[u8]) -> Loaded<()> {
+        if let (mut place, Some((value, weight))) = self.find(key)? {
+            place.splits = true;
+            let value = value.clone();
+            self.insert_at(&place, key, value, weight);
         }
-    }
-
-    /// Memory behind the tree itself, in bytes, values' own allocations excluded.
-    pub(super) fn heap_bytes(&self) -> usize {
-        self.root.heap_bytes()
+        Ok(())
     }
 }
 
 impl<V> Child<V> {
-    fn of(node: Arc<Node<V>>) -> Self {
-        let mut child = Self {
-            node,
-            counts: Counts::default(),
-            weight: Sum::default(),
-        };
-        child.count();
-        child
-    }
-
-    /// Looks again at what is in the node.
-    fn count(&mut self) {
-        let sums;
-        (self.counts, sums) = self.node.sums();
-        self.weight = Sum::new(sums);
-    }
-
-    fn add(&mut self, inserted: &Inserted<V>) {
-        let (was, is) = inserted.weight;
+    /// Records that an entry of the subtree, which may be new, has changed its weight.
+    fn add(&mut self, is_new: bool, (was, is): (u32, u32)) {
         let counts = &mut self.counts;
-        counts.keys += usize::from(inserted.key);
+        counts.keys += usize::from(is_new);
         counts.live = counts.live + usize::from(is != 0) - usize::from(was != 0);
         self.weight.change(was, is);
     }
-
-    fn live(&self) -> Live {
-        Live {
-            count: self.counts.live,
-            weight: self.weight.get(),
-        }
-    }
 }
 
-impl<V: Stamped> Leaf<V> {
+impl<V: Value> Leaf<V> {
+    fn empty() -> Self {
+        Self::of(Keys::default(), Vec::new(), Vec::new())
+    }
+
+    #[inline]
+    fn get<T>(&self, key: &[u8], read: impl FnOnce(&V, u32, LazyLocator<'_>) -> T) -> Option<T> {
+        let i = self.keys.search(key).ok()?;
+        Some(read(
+            &self.values[i],
+            self.weights[i].get(),
+            self.locators.at(i),
+        ))
+    }
+
     fn of(keys: Keys, values: Vec<V>, weights: Vec<Weight>) -> Self {
         Self {
             stamps: Stamps::of(values.iter().map(V::span)),
@@ -349,6 +345,7 @@ impl<V: Stamped> Leaf<V> {
             values,
             weights,
             locators: Locators::default(),
+            origin: Origin::default(),
         }
     }
 
@@ -385,9 +382,10 @@ impl<V> Leaf<V> {
 impl<V> Inner<V> {
     fn of(keys: Keys, children: Vec<Child<V>>) -> Self {
         Self {
-            stamps: Stamps::of(children.iter().map(|child| child.node.stamps().get())),
+            stamps: Stamps::of(children.iter().map(Child::span)),
             keys,
             children,
+            origin: Origin::default(),
         }
     }
 
@@ -411,10 +409,6 @@ impl<V> Inner<V> {
 }
 
 impl<V> Node<V> {
-    fn counts(&self) -> Counts {
-        self.sums().0
-    }
-
     /// How much is in the subtree, and what it weighs.
     fn sums(&self) -> (Counts, u64) {
         let (keys, live) = match self {
@@ -461,36 +455,19 @@ impl<V> Node<V> {
     fn is_too_big(&self) -> bool {
         self.len() > self.max_len() || (self.len() > 4 && self.key_bytes() > MAX_KEY_BYTES)
     }
-
-    fn heap_bytes(&self) -> usize {
-        // Two reference counts stand before the node.
-        let own = size_of::<Self>() + 2 * size_of::<usize>() + self.key_bytes();
-        own + match self {
-            Self::Leaf(leaf) => {
-                leaf.values.capacity() * size_of::<V>()
-                    + leaf.weights.capacity() * size_of::<Weight>()
-                    + leaf.locators.heap_bytes()
-            }
-            Self::Inner(inner) => {
-                let below: usize = inner.children.iter().map(|c| c.node.heap_bytes()).sum();
-                below + inner.children.capacity() * size_of::<Child<V>>()
-            }
-        }
-    }
 }
 
-impl<V: Clone + Stamped> Node<V> {
+impl<V: Value> Node<V> {
     /// Inserts or replaces at a place, from `level` on.
     fn insert(
-        this: &mut Arc<Self>,
+        &mut self,
         place: &Place,
         level: usize,
         key: &[u8],
         value: V,
         weight: u32,
     ) -> Inserted<V> {
-        let node = Arc::make_mut(this);
-        let (at, mut inserted) = match node {
+        let (at, mut inserted) = match self {
             Self::Leaf(leaf) => match place.at {
                 Ok(i) => {
                     let was = leaf.replace(i, value, weight);
@@ -498,7 +475,7 @@ impl<V: Clone + Stamped> Node<V> {
                         key: false,
                         weight: (was, weight),
                         span: leaf.stamps.get(),
-                        split: None,
+                        split: place.splits.then(|| self.split(self.len() / 2)),
                     };
                 }
                 Err(i) => {
@@ -515,26 +492,23 @@ impl<V: Clone + Stamped> Node<V> {
             Self::Inner(inner) => {
                 let i = usize::from(place.children[level]);
                 let child = &mut inner.children[i];
-                let mut inserted =
-                    Self::insert(&mut child.node, place, level + 1, key, value, weight);
+                let mut inserted = child.edit().insert(place, level + 1, key, value, weight);
                 inner.stamps.widen(inserted.span);
                 let Some(split) = inserted.split.take() else {
-                    child.add(&inserted);
+                    child.add(inserted.key, inserted.weight);
                     return inserted;
                 };
                 child.count();
                 inner.keys.insert(i, &split.separator);
-                inner
-                    .children
-                    .insert(i + 1, Child::of(Arc::new(split.right)));
+                inner.children.insert(i + 1, Child::of(split.right));
                 (i + 1, inserted)
             }
         };
-        if node.is_too_big() {
+        if self.is_too_big() {
             // Keys that only grow fill their nodes: the old one stays full, the new one starts empty.
-            let len = node.len();
-            let at_the_end = at + 1 == len && len > node.max_len();
-            inserted.split = Some(node.split(if at_the_end { len - 2 } else { len / 2 }));
+            let len = self.len();
+            let at_the_end = at + 1 == len && len > self.max_len();
+            inserted.split = Some(self.split(if at_the_end { len - 2 } else { len / 2 }));
         }
         inserted
     }

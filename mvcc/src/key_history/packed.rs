@@ -11,7 +11,35 @@ const TOMBSTONE: u32 = u32::MAX;
 /// The bit of [`Packed::sub`] that holds [`Entry::unleased`].
 const UNLEASED: u32 = 1 << 31;
 
-/// An [`Entry`] that fits: its main revision is not 0, its sub revision has 31 bits and its version 32.
+/// The bit of [`Packed::sub`] that says that `created` and `version` hold a [`SmallValue`] instead. Its length is then in
+/// the four bits from [`LEN_SHIFT`] on.
+const HAS_VALUE: u32 = 1 << 30;
+const LEN_SHIFT: u32 = 26;
+
+/// A value that fits where a put that created its key would repeat its revision and version 1.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct SmallValue {
+    len: u8,
+    /// Zeros after `len`.
+    bytes: [u8; 12],
+}
+
+impl SmallValue {
+    #[inline]
+    pub(super) fn of(value: &[u8], revision: Revision) -> Option<Self> {
+        let mut bytes = [0; 12];
+        bytes.get_mut(..value.len())?.copy_from_slice(value);
+        let len = u8::try_from(value.len()).ok()?;
+        (revision.sub >> LEN_SHIFT == 0).then_some(Self { len, bytes })
+    }
+
+    #[inline]
+    pub(super) fn as_slice(&self) -> &[u8] {
+        &self.bytes[..usize::from(self.len)]
+    }
+}
+
+/// An [`Entry`] that fits: its main revision is not 0, its sub revision has 30 bits and its version 32.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Packed {
     main: NonZeroI64,
@@ -31,27 +59,41 @@ impl Packed {
         if version == TOMBSTONE && !entry.is_tombstone() {
             return None;
         }
-        let sub = u32::try_from(sub).ok().filter(|sub| *sub < UNLEASED)?;
-        Some(Self {
+        let sub = u32::try_from(sub).ok().filter(|sub| *sub < HAS_VALUE)?;
+        let mut packed = Self {
             main: NonZeroI64::new(main)?,
             created,
             sub: if entry.unleased { sub | UNLEASED } else { sub },
             version,
-        })
+        };
+        if let Some(SmallValue { len, bytes }) = entry.value {
+            packed.created = i64::from_le_bytes(*bytes.first_chunk()?);
+            packed.version = u32::from_le_bytes(*bytes.last_chunk()?);
+            packed.sub |= HAS_VALUE | (u32::from(len) << LEN_SHIFT);
+        }
+        Some(packed)
     }
 
     /// The entry that was packed.
+    #[inline]
     pub(crate) fn entry(self) -> Entry {
-        let revision = Revision::new(self.main.get(), i64::from(self.sub & !UNLEASED));
+        let main = self.main.get();
+        if self.sub & HAS_VALUE != 0 {
+            let revision = Revision::new(main, i64::from(self.sub % (1 << LEN_SHIFT)));
+            let (len, mut bytes) = ((self.sub >> LEN_SHIFT).to_le_bytes()[0] % 16, [0; 12]);
+            bytes[..8].copy_from_slice(&self.created.to_le_bytes());
+            bytes[8..].copy_from_slice(&self.version.to_le_bytes());
+            return Entry {
+                value: Some(SmallValue { len, bytes }),
+                ..Entry::put(revision, main, 1).with_unleased(true)
+            };
+        }
+        let revision = Revision::new(main, i64::from(self.sub & !UNLEASED));
         match self.version {
             TOMBSTONE => Entry::tombstone(revision),
             version => Entry::put(revision, self.created, i64::from(version))
                 .with_unleased(self.sub & UNLEASED != 0),
         }
-    }
-
-    pub(super) fn forget_lease(&mut self) {
-        self.sub &= !UNLEASED;
     }
 
     /// Main revision of the write.

@@ -86,6 +86,19 @@ impl Lessor {
         });
     }
 
+    /// Passes the attached keys from `start` on to `visit`, until it returns false. Returns where to continue.
+    pub(crate) fn visit_attachments(
+        &self,
+        start: &[u8],
+        mut visit: impl FnMut(&[u8], i64) -> bool,
+    ) -> Option<Vec<u8>> {
+        let state = self.state.lock();
+        let range = (Bound::Included(start), Bound::Unbounded);
+        let mut keys = state.by_key.range::<[u8], _>(range);
+        keys.find(|(key, lease)| !visit(key, **lease))?;
+        keys.next().map(|(key, _)| key.to_vec())
+    }
+
     pub(crate) fn detach(&self, key: &[u8]) {
         if self.has_keys() {
             self.change_keys(|state| state.detach(key));

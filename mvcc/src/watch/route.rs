@@ -166,6 +166,7 @@ struct Budget {
     rows: usize,
 }
 
+/// `None` if the lookup exceeds the budget or meets an unreadable node. The watchers then scan the rows.
 fn look_up(
     index: &IndexView,
     target: &Target,
@@ -174,13 +175,15 @@ fn look_up(
     budget: Budget,
 ) -> Option<Vec<RowKey>> {
     let rows = match target {
-        Target::Key(key) => index.next_changes(key, first, last, budget.rows + 1),
+        Target::Key(key) => index.next_changes(key, first, last, budget.rows + 1).ok()?,
         Target::Range(start, end) => {
             let end = match end {
                 End::Before(end) => Some(&end[..]),
                 End::Open => None,
             };
-            index.changes(Bounds { start, end }, first, last, budget.visits)?
+            index
+                .changes(Bounds { start, end }, first, last, budget.visits)
+                .ok()??
         }
     };
     (rows.len() <= budget.rows).then_some(rows)

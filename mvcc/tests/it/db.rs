@@ -1,12 +1,14 @@
 //! The embedding API, `Db`.
 
 mod access;
+mod any_index;
 mod any_key;
 mod any_log;
 mod collections;
 mod crash;
 mod files;
 mod footprint;
+mod index;
 mod iterators;
 mod keyspaces;
 mod lifecycle;

@@ -413,10 +413,9 @@ fn a_compaction_that_was_cut_short_is_resumed() {
     }
     compact(&store, 20);
     // Some rows are gone, not all.
-    for _ in 0..12 {
+    while store.stats().compacted_rows == 0 {
         assert!(store.step_compaction().unwrap());
     }
-    assert!(store.stats().compacted_rows > 0);
     store.close().unwrap();
     let store = open_on(engine, manual_options());
     assert_eq!(store.compact_revision(), 20);

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use varve_backend::{Backend, BackendOptions, Engine, MemoryEngine};
+use varve_backend::{Backend, BackendOptions, MemoryEngine};
 use varve_mvcc::{Publish, RangeOptions, Store, StoreOptions, WatchItem, WatchOptions};
 
 use crate::support::{compact, decode, owned};
@@ -176,10 +176,16 @@ fn a_reader_waits_for_nobody_while_pictures_are_always_left() {
     txn.end();
 }
 
-/// A store that is compacted while it writes a hint writes another: the next opening reads little either way.
+/// Each compaction is followed by a checkpoint, which the next one may otherwise invalidate.
 #[test]
-fn a_store_keeps_hints_while_it_is_used() {
-    let engine = Arc::new(MemoryEngine::new());
+fn a_store_writes_checkpoints_while_it_is_used() {
+    let disk = varve_vfs::SimFs::new();
+    let options = varve_backend_btree::BtreeOptions {
+        sidecars: true,
+        ..Default::default()
+    };
+    let engine = varve_backend_btree::BtreeEngine::open(disk.shared(), "/db", options);
+    let engine = Arc::new(engine.unwrap());
     let open = || {
         let backend = Backend::open(Arc::clone(&engine) as _, BackendOptions::default()).unwrap();
         let options = StoreOptions {
@@ -188,12 +194,12 @@ fn a_store_keeps_hints_while_it_is_used() {
         };
         Store::open(backend, options).unwrap()
     };
-    let hint = || {
-        let blocks = engine.hint()?.collect::<Result<Vec<_>, _>>();
-        Some(blocks.unwrap())
+    let has_compaction = |revision| {
+        let report = varve_mvcc::inspect_index(Arc::clone(&engine) as _).unwrap();
+        report.status == varve_mvcc::IndexStatus::Valid
+            && report.fields.contains(&("compacted", revision))
     };
     let store = open();
-    let mut seen = None;
     for round in 0..3 {
         for n in 0..3000 {
             let mut txn = store.write();
@@ -203,11 +209,13 @@ fn a_store_keeps_hints_while_it_is_used() {
         }
         compact(&store, store.revision() - 5);
         let begun = std::time::Instant::now();
-        while !store.compaction_done(store.compact_revision()) || hint() == seen {
-            assert!(begun.elapsed() < Duration::from_mins(1), "no hint came");
+        while !has_compaction(store.compact_revision()) {
+            assert!(
+                begun.elapsed() < Duration::from_mins(1),
+                "no checkpoint came"
+            );
             std::thread::sleep(Duration::from_millis(5));
         }
-        seen = hint();
     }
     store.backend().force_commit().unwrap();
     drop(store);

@@ -166,7 +166,7 @@ pub(super) fn open_with(
         (store.manual, store.on_compaction) = (true, None);
         store.clock = Arc::clone(&clock) as _;
         store.lease_checkpoint_interval = Duration::from_millis(numbers.checkpoint_interval_ms);
-        // Small stores keep hints, too: crashes meet them.
+        // Small stores write index checkpoints, too: crashes meet them.
         store.hint_from_keys = 8;
         store.watch.queue_bytes = numbers.watch_queue_bytes;
     })?;

@@ -111,6 +111,14 @@ pub(super) enum Command {
         #[arg(long)]
         json: bool,
     },
+    /// Verify the key index file against every row, and show its checkpoint
+    Index {
+        /// Data directory or database file
+        path: PathBuf,
+        /// Print the result as JSON
+        #[arg(long)]
+        json: bool,
+    },
     /// List all pages, like `bbolt pages`
     Pages {
         /// Data directory or database file

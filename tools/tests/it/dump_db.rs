@@ -78,6 +78,31 @@ fn hashes_are_those_the_servers_gave_after_a_restart() {
 }
 
 #[test]
+fn the_key_index_is_verified_against_the_rows() {
+    let scratch = tempfile::tempdir().unwrap();
+    let (path, index) = (scratch.path().join("db"), scratch.path().join("db.index"));
+    let embedded = varve_mvcc::Db::open(scratch.path()).unwrap();
+    let written =
+        embedded.transaction(|tx| (0..2000_u32).try_for_each(|n| tx.put(n.to_be_bytes(), "")));
+    written.and(embedded.close()).unwrap();
+    let verdict = || {
+        let Run { code, out, .. } = db(&["index", "--json"], &path);
+        let line: Json = serde_json::from_str(&out).unwrap();
+        (code, line["status"].clone(), line["keys"].as_u64())
+    };
+    assert_eq!(verdict(), (Some(0), "ok".into(), Some(2000)));
+
+    let mut bytes = std::fs::read(&index).unwrap();
+    bytes[8200] ^= 1;
+    std::fs::write(&index, &bytes).unwrap();
+    assert_eq!(verdict(), (Some(1), "corrupt".into(), Some(2000)));
+    std::fs::write(&index, &bytes[..100]).unwrap();
+    assert_eq!(verdict(), (Some(0), "stale".into(), None));
+    std::fs::remove_file(&index).unwrap();
+    assert_eq!(verdict(), (Some(0), "missing".into(), None));
+}
+
+#[test]
 fn a_database_of_ours_is_hashed_as_the_store_hashes_it() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("db");

@@ -41,11 +41,12 @@ const TIMES: &str = "times";
 
 /// The B+tree database, in etcd's format.
 pub const DB: &str = "db";
-/// Caches and checksums that belong to [`DB`].
-pub const DB_SIDECARS: [&str; 5] = [
+/// Caches and checksums that belong to [`DB`]. Only earlier releases write `db.hint`.
+pub const DB_SIDECARS: [&str; 6] = [
     "db.freelist",
     "db.hint",
     "db.hint.new",
+    "db.index",
     "db.sums",
     "db.sums.new",
 ];

@@ -59,11 +59,11 @@ impl KeySource for &Snapshot {
     }
 
     fn first_key_in(&self, span: Span) -> Result<Option<Bytes>> {
-        Ok(self.pairs_in(span, 0)?.keys().next())
+        self.pairs_in(span, 0)?.keys().try_next()
     }
 
     fn count_in(&self, span: Span) -> Result<usize> {
-        Ok(self.pairs_in(span, 0)?.keys().count())
+        self.pairs_in(span, 0)?.keys().try_count()
     }
 }
 

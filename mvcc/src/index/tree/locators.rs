@@ -4,18 +4,32 @@
 
 use std::sync::{Arc, OnceLock};
 
+use smallvec::SmallVec;
 use varve_backend::Locator;
 
 use super::MAX_ENTRIES;
 
+type Shared = Arc<[Locator; MAX_ENTRIES]>;
+
+static UNUSED: Locator = Locator::new();
+
 #[derive(Clone, Debug, Default)]
-pub(super) struct Locators(OnceLock<Arc<[Locator; MAX_ENTRIES]>>);
+pub(super) struct Locators(OnceLock<Shared>);
 
 /// The locator of one entry, which may not be allocated yet.
 #[derive(Clone, Copy)]
 pub(crate) struct LazyLocator<'t>(&'t Locators, usize);
 
 impl Locators {
+    /// Their memory, once they are allocated.
+    pub(super) const BYTES: usize = size_of::<[Locator; MAX_ENTRIES]>();
+
+    #[inline]
+    fn shared(&self) -> &Shared {
+        let unknown = || Arc::new([const { Locator::new() }; MAX_ENTRIES]);
+        self.0.get_or_init(unknown)
+    }
+
     pub(super) fn at(&self, i: usize) -> LazyLocator<'_> {
         LazyLocator(self, i)
     }
@@ -30,7 +44,7 @@ impl Locators {
     }
 
     pub(super) fn heap_bytes(&self) -> usize {
-        self.0.get().map_or(0, |locators| size_of_val(&**locators))
+        self.0.get().map_or(0, |_| Self::BYTES)
     }
 }
 
@@ -38,11 +52,32 @@ impl<'t> LazyLocator<'t> {
     /// Allocates nothing unless the engine uses locators.
     #[inline]
     pub(crate) fn get(self, is_used: bool) -> &'t Locator {
-        static UNUSED: Locator = Locator::new();
         if !is_used {
             return &UNUSED;
         }
-        let Self(Locators(locators), i) = self;
-        &locators.get_or_init(|| Arc::new([const { Locator::new() }; MAX_ENTRIES]))[i % MAX_ENTRIES]
+        &self.0.shared()[self.1 % MAX_ENTRIES]
+    }
+}
+
+/// The locators of a walk's entries, which can outlive their leaves.
+#[derive(Default)]
+pub(crate) struct LocatorSet(SmallVec<[Shared; 2]>);
+
+impl LocatorSet {
+    /// Returns the number for [`get`](Self::get).
+    #[inline]
+    pub(crate) fn add(&mut self, LazyLocator(locators, i): LazyLocator<'_>) -> usize {
+        let shared = locators.shared();
+        if self.0.last().is_none_or(|last| !Arc::ptr_eq(last, shared)) {
+            self.0.push(Arc::clone(shared));
+        }
+        (self.0.len() - 1) * MAX_ENTRIES + i % MAX_ENTRIES
+    }
+
+    /// An empty set has a placeholder for every number, for engines that use no locators.
+    #[inline]
+    pub(crate) fn get(&self, number: usize) -> &Locator {
+        let leaf = self.0.get(number / MAX_ENTRIES);
+        leaf.map_or(&UNUSED, |leaf| &leaf[number % MAX_ENTRIES])
     }
 }

@@ -5,13 +5,13 @@
 //! siblings, level by level.
 
 use std::ops::Range;
-use std::sync::Arc;
 
 use super::{
-    Child, Inner, Leaf, MAX_CHILDREN, MAX_ENTRIES, MAX_KEY_BYTES, Node, Stamped, Tree, Weight,
+    Child, Inner, Leaf, MAX_CHILDREN, MAX_ENTRIES, MAX_KEY_BYTES, Node, Tree, Value, Weight,
     separator,
 };
 use crate::index::keys::{Keys, Parts};
+use crate::index::pager::{Loaded, Pin};
 
 /// Makes the entry of key number `.0` of the run from what the tree has for it.
 pub(in crate::index) type Make<'f, V> = dyn FnMut(usize, Option<(&V, u32)>) -> (V, u32) + 'f;
@@ -113,47 +113,45 @@ fn level<V>(
     let mut right = Siblings::NONE;
     for (start, inner) in nodes {
         right.keys.push(separators[start - 1].concat());
-        right.nodes.push(Child::of(Arc::new(Node::Inner(inner))));
+        right.nodes.push(Child::of(Node::Inner(inner)));
     }
     (first, right)
 }
 
-impl<V: Clone + Stamped> Tree<V> {
-    /// Puts in what `make` makes of each of `keys`, which ascend strictly.
-    pub(in crate::index) fn merge(&mut self, keys: &[&[u8]], make: &mut Make<'_, V>) {
+impl<V: Value> Tree<V> {
+    /// Puts in what `make` makes of each of `keys`, which ascend strictly. After an error, drop the tree.
+    pub(in crate::index) fn merge(&mut self, keys: &[&[u8]], make: &mut Make<'_, V>) -> Loaded<()> {
         self.appending = false;
         if keys.is_empty() {
-            return;
+            return Ok(());
         }
-        let right = Node::merge(&mut self.root, Part { keys, first: 0 }, make);
-        self.grow(right.keys, right.nodes);
-    }
-
-    /// Adds `nodes` to the right of the root, each after its separator in `keys`, and the levels above them.
-    pub(super) fn grow(&mut self, keys: Vec<Vec<u8>>, nodes: Vec<Child<V>>) {
-        let mut right = Siblings { keys, nodes };
+        let mut right = self.root.merge(&self.pin, Part { keys, first: 0 }, make)?;
         while !right.nodes.is_empty() {
             let separators: Vec<Parts<'_>> = right.keys.iter().map(|key| [&key[..], &[]]).collect();
-            let mut children = vec![Child::of(Arc::clone(&self.root))];
+            let mut children = vec![self.root.clone()];
             children.append(&mut right.nodes);
             let (root, above) = level(children, &separators, true);
-            self.root = Arc::new(Node::Inner(root));
+            self.root = Child::of(Node::Inner(root));
             right = above;
         }
+        Ok(())
     }
 }
 
-impl<V: Clone + Stamped> Node<V> {
-    fn merge(this: &mut Arc<Self>, part: Part<'_>, make: &mut Make<'_, V>) -> Siblings<V> {
-        match Arc::make_mut(this) {
-            Self::Leaf(leaf) => leaf.merge(part, make),
-            Self::Inner(inner) => inner.merge(part, make),
-        }
+impl<V: Value> Child<V> {
+    fn merge(&mut self, pin: &Pin, part: Part<'_>, make: &mut Make<'_, V>) -> Loaded<Siblings<V>> {
+        self.load(pin)?;
+        let right = match self.edit() {
+            Node::Leaf(leaf) => leaf.merge(part, make),
+            Node::Inner(inner) => inner.merge(pin, part, make)?,
+        };
+        self.count();
+        Ok(right)
     }
 }
 
-impl<V: Clone + Stamped> Inner<V> {
-    fn merge(&mut self, part: Part<'_>, make: &mut Make<'_, V>) -> Siblings<V> {
+impl<V: Value> Inner<V> {
+    fn merge(&mut self, pin: &Pin, part: Part<'_>, make: &mut Make<'_, V>) -> Loaded<Siblings<V>> {
         let mut grown = Vec::new();
         let mut from = 0;
         while from < part.keys.len() {
@@ -164,16 +162,15 @@ impl<V: Clone + Stamped> Inner<V> {
                 part.keys.len()
             };
             let child = &mut self.children[i];
-            let right = Node::merge(&mut child.node, part.part(from..to), make);
-            child.count();
-            self.stamps.widen(child.node.stamps().get());
+            let right = child.merge(pin, part.part(from..to), make)?;
+            self.stamps.widen(child.span());
             if !right.nodes.is_empty() {
                 grown.push((i, right));
             }
             from = to;
         }
         let Some((first_grown, _)) = grown.first() else {
-            return Siblings::NONE;
+            return Ok(Siblings::NONE);
         };
         let full = first_grown + 1 == self.children.len();
         let (keys, nodes): (Vec<_>, Vec<_>) = grown
@@ -196,11 +193,11 @@ impl<V: Clone + Stamped> Inner<V> {
         }
         let (inner, right) = level(children, &separators, full);
         *self = inner;
-        right
+        Ok(right)
     }
 }
 
-impl<V: Clone + Stamped> Leaf<V> {
+impl<V: Value> Leaf<V> {
     fn merge(&mut self, part: Part<'_>, make: &mut Make<'_, V>) -> Siblings<V> {
         let mut fresh: Vec<Fresh<'_, V>> = Vec::new();
         for (key, number) in part.keys.iter().zip(part.first..) {
@@ -278,7 +275,7 @@ impl<V: Clone + Stamped> Leaf<V> {
         let mut right = Siblings::NONE;
         for (start, leaf) in leaves {
             right.keys.push(separator(keys[start - 1], keys[start]));
-            right.nodes.push(Child::of(Arc::new(Node::Leaf(leaf))));
+            right.nodes.push(Child::of(Node::Leaf(leaf)));
         }
         *self = first;
         right

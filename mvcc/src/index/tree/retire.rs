@@ -1,32 +1,39 @@
 //! Marks every live entry of a key range as not live, in one pass.
 
-use std::sync::Arc;
+use super::child::Child;
+use super::{Bounds, KeyParts, Node, Tree, Value};
+use crate::index::pager::{Loaded, Pin};
 
-use super::{Bounds, KeyParts, Node, Span, Stamped, Tree};
-
-impl<V: Clone + Stamped> Tree<V> {
+impl<V: Value> Tree<V> {
     /// Replaces each live entry in `bounds`, in ascending order, by the result of `retire`, with weight 0.
+    ///
+    /// After an error, the tree is valid and has the changes so far.
     pub(in crate::index) fn retire(
         &mut self,
         bounds: Bounds<'_>,
         retire: &mut dyn FnMut(KeyParts<'_>, &V) -> V,
-    ) {
+    ) -> Loaded<()> {
         // Also rejects an inverted range, and avoids copying shared nodes when there is nothing to do.
-        if self.live(bounds, 1).count > 0 {
-            Node::retire(&mut self.root, Some(bounds.start), bounds.end, retire);
+        if self.live(bounds, 1)?.count == 0 {
+            return Ok(());
         }
+        self.root
+            .retire(&self.pin, Some(bounds.start), bounds.end, retire)
     }
 }
 
-impl<V: Clone + Stamped> Node<V> {
+impl<V: Value> Child<V> {
     fn retire(
-        this: &mut Arc<Self>,
+        &mut self,
+        pin: &Pin,
         start: Option<&[u8]>,
         end: Option<&[u8]>,
         retire: &mut dyn FnMut(KeyParts<'_>, &V) -> V,
-    ) -> Span {
-        match Arc::make_mut(this) {
-            Self::Leaf(leaf) => {
+    ) -> Loaded<()> {
+        self.load(pin)?;
+        let mut retired = Ok(());
+        match self.edit() {
+            Node::Leaf(leaf) => {
                 let (first, after) = leaf.range(start, end);
                 for i in first..after {
                     if leaf.weights[i].get() != 0 {
@@ -35,20 +42,20 @@ impl<V: Clone + Stamped> Node<V> {
                     }
                 }
             }
-            Self::Inner(inner) => {
+            Node::Inner(inner) => {
                 let (first, last) = inner.range(start, end);
                 for i in first..=last {
                     let child = &mut inner.children[i];
-                    if child.counts.live > 0 {
+                    if retired.is_ok() && child.counts.live > 0 {
                         let start = start.filter(|_| i == first);
                         let end = end.filter(|_| i == last);
-                        let span = Self::retire(&mut child.node, start, end, retire);
-                        child.count();
-                        inner.stamps.widen(span);
+                        retired = child.retire(pin, start, end, retire);
+                        inner.stamps.widen(child.span());
                     }
                 }
             }
         }
-        this.stamps().get()
+        self.count();
+        retired
     }
 }

@@ -6,47 +6,7 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 
 use super::Node;
-
-/// Bounds on all writes of one or more keys.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
-    /// No mod or create revision is smaller.
-    pub oldest: i64,
-    /// No key was created or deleted later.
-    pub flipped: i64,
-    /// No key was written later.
-    pub written: i64,
-    pub min_version: i64,
-    pub max_version: i64,
-}
-
-impl Span {
-    pub(in crate::index) const EMPTY: Self = Self {
-        oldest: i64::MAX,
-        flipped: i64::MIN,
-        written: i64::MIN,
-        min_version: i64::MAX,
-        max_version: i64::MIN,
-    };
-
-    pub(in crate::index) fn union(self, other: Self) -> Self {
-        Self {
-            oldest: self.oldest.min(other.oldest),
-            flipped: self.flipped.max(other.flipped),
-            written: self.written.max(other.written),
-            min_version: self.min_version.min(other.min_version),
-            max_version: self.max_version.max(other.max_version),
-        }
-    }
-}
-
-/// A value of the tree.
-pub(in crate::index) trait Stamped {
-    fn span(&self) -> Span;
-
-    /// A span that covers at least the newest write, at a cost that does not grow with the history.
-    fn newest_span(&self) -> Span;
-}
+use crate::index::span::Span;
 
 /// A node's [`Span`]. Only the writer changes it, and the lock that publishes a snapshot orders the changes.
 #[derive(Debug)]
@@ -54,16 +14,18 @@ pub(super) struct Stamps {
     oldest: i64,
     flipped: i64,
     min_version: i64,
+    due: i64,
     written: AtomicI64,
     max_version: AtomicI64,
 }
 
 impl Stamps {
-    fn new(span: Span) -> Self {
+    pub(super) fn new(span: Span) -> Self {
         Self {
             oldest: span.oldest,
             flipped: span.flipped,
             min_version: span.min_version,
+            due: span.due,
             written: AtomicI64::new(span.written),
             max_version: AtomicI64::new(span.max_version),
         }
@@ -80,11 +42,17 @@ impl Stamps {
             written: self.written.load(Ordering::Relaxed),
             min_version: self.min_version,
             max_version: self.max_version.load(Ordering::Relaxed),
+            due: self.due,
         }
     }
 
     pub(super) fn widen(&mut self, span: Span) {
         *self = Self::new(self.get().union(span));
+    }
+
+    /// Narrows [`Span::due`] to that of the node's values or children.
+    pub(super) fn set_due(&mut self, all: impl Iterator<Item = i64>) {
+        self.due = all.min().unwrap_or(Span::NEVER);
     }
 
     /// Records an update of a live key by the newest revision.
@@ -93,12 +61,6 @@ impl Stamps {
         if version > self.max_version.load(Ordering::Relaxed) {
             self.max_version.store(version, Ordering::Relaxed);
         }
-    }
-}
-
-impl Default for Stamps {
-    fn default() -> Self {
-        Self::new(Span::EMPTY)
     }
 }
 

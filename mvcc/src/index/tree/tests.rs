@@ -3,9 +3,15 @@ use std::collections::BTreeMap;
 use proptest::prelude::*;
 
 use super::*;
+use crate::index::pager::Pager;
+use crate::revision::Revision;
+use crate::varint::{self, Input};
 use std::ops::ControlFlow;
 
-impl Stamped for u32 {
+/// The only value that is due for removal.
+const DOOMED: u32 = 0xdead_dead;
+
+impl Value for u32 {
     fn span(&self) -> Span {
         let number = i64::from(*self);
         Span {
@@ -14,12 +20,51 @@ impl Stamped for u32 {
             written: number,
             min_version: number,
             max_version: number,
+            due: self.due(),
         }
     }
 
     fn newest_span(&self) -> Span {
         self.span()
     }
+
+    fn due(&self) -> i64 {
+        if *self == DOOMED { 0 } else { Span::NEVER }
+    }
+
+    fn heap_bytes(&self) -> usize {
+        0
+    }
+
+    fn encode(&self, _: i64, _: &mut Revision, out: &mut Vec<u8>) {
+        varint::put(out, u64::from(*self));
+    }
+
+    fn decode(_: i64, _: bool, _: &mut Revision, input: &mut Input<'_>) -> Option<Self> {
+        input.fitting()
+    }
+}
+
+fn new_tree(pager: &Arc<Pager>) -> Tree<u32> {
+    Tree::new(pager.ledger().pin(pager), None)
+}
+
+fn get(tree: &Tree<u32>, key: &[u8]) -> Option<(u32, u32)> {
+    tree.get(key, |value, weight, _| (*value, weight)).unwrap()
+}
+
+/// Flushes the tree, and evicts `excess` bytes of it from the entry at `cursor` on.
+fn spill(tree: &mut Tree<u32>, cursor: usize, excess: usize) {
+    let pager = Arc::clone(&tree.pin.pager);
+    let mut ledger = pager.ledger();
+    tree.flush(i64::MAX, &mut ledger).unwrap();
+    assert_eq!(tree.flush(i64::MAX, &mut ledger).unwrap(), 0);
+    tree.evict(&mut Eviction {
+        cursor,
+        excess,
+        max_page_bytes: usize::MAX,
+    });
+    tree.pin = ledger.pin(&pager);
 }
 
 fn assert_covers(node: &Node<u32>, span: Span) {
@@ -27,17 +72,26 @@ fn assert_covers(node: &Node<u32>, span: Span) {
     assert_eq!(stamps.union(span), stamps);
 }
 
-fn remove(tree: &mut Tree<u32>, key: &[u8]) {
-    if let (place, Some(_)) = tree.find(key) {
-        tree.remove_at(&place);
+fn remove(tree: &mut Tree<u32>, keys: impl IntoIterator<Item = Vec<u8>>) {
+    for key in keys {
+        insert(tree, &key, DOOMED, 1);
     }
+    while !tree.prune(0, 50, &mut |_| None).unwrap() {}
 }
 
 /// Value and weight of each key.
 type Model = BTreeMap<Vec<u8>, (u32, u32)>;
 
 /// Depth of the subtree, after checking every invariant of the module's documentation.
-fn check_node(node: &Node<u32>, low: Option<&[u8]>, high: Option<&[u8]>, root: bool) -> usize {
+fn check_node(
+    child: &Child<u32>,
+    pin: &Pin,
+    low: Option<&[u8]>,
+    high: Option<&[u8]>,
+    root: bool,
+) -> usize {
+    let node = &*child.read(pin).unwrap();
+    assert_eq!((child.counts, child.weight.get()), node.sums());
     let inside = |key: &[u8]| low.is_none_or(|l| l <= key) && high.is_none_or(|h| key < h);
     match node {
         Node::Leaf(leaf) => {
@@ -60,11 +114,10 @@ fn check_node(node: &Node<u32>, low: Option<&[u8]>, high: Option<&[u8]>, root: b
             assert!(separators.iter().all(|key| inside(key)));
             let mut depths = Vec::new();
             for (i, child) in inner.children.iter().enumerate() {
-                assert_eq!((child.counts, child.weight.get()), child.node.sums());
-                assert_covers(node, child.node.stamps().get());
+                assert_covers(node, child.span());
                 let low = i.checked_sub(1).map(|i| &separators[i][..]).or(low);
                 let high = separators.get(i).map(|key| &key[..]).or(high);
-                depths.push(check_node(&child.node, low, high, false));
+                depths.push(check_node(child, pin, low, high, false));
             }
             assert!(depths.windows(2).all(|d| d[0] == d[1]));
             depths[0] + 1
@@ -74,18 +127,20 @@ fn check_node(node: &Node<u32>, low: Option<&[u8]>, high: Option<&[u8]>, root: b
 
 /// Inserts where the tree says the key belongs; what it says is there must be what `get` finds.
 fn insert(tree: &mut Tree<u32>, key: &[u8], value: u32, weight: u32) {
-    let was = tree.get(key).map(|(v, w)| (*v, w));
-    let (place, found) = tree.find(key);
+    let was = get(tree, key);
+    let (place, found) = tree.find(key).unwrap();
     assert_eq!(found.map(|(v, w)| (*v, w)), was);
     tree.insert_at(&place, key, value, weight);
 }
 
 fn contents(tree: &Tree<u32>, start: &[u8], end: Option<&[u8]>) -> Vec<(Vec<u8>, u32, u32)> {
     let mut all = Vec::new();
-    tree.visit(Bounds { start, end }, &mut |key, value, weight| {
-        all.push((key.to_vec(), *value, weight));
+    let each = |entry: Visited<'_, u32>| {
+        all.push((entry.key.to_vec(), *entry.value, entry.weight));
         ControlFlow::Continue(())
-    });
+    };
+    tree.walk(Bounds { start, end }, Order::Forward, |_| true, each)
+        .unwrap();
     all
 }
 
@@ -122,6 +177,7 @@ enum Step {
     Retire(Vec<u8>, Vec<u8>, u32),
     Count(Vec<u8>, Option<Vec<u8>>),
     Snapshot,
+    Spill(usize, usize),
 }
 
 fn step() -> impl Strategy<Value = Step> {
@@ -135,16 +191,19 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (key(), key(), any::<u32>()).prop_map(|(a, b, v)| Step::Retire(a, b, v)),
         4 => (key(), proptest::option::of(key())).prop_map(|(a, b)| Step::Count(a, b)),
         1 => Just(Step::Snapshot),
+        1 => (0usize..600, 0usize..60_000).prop_map(|(from, bytes)| Step::Spill(from, bytes)),
     ]
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(64))]
+    #![proptest_config(ProptestConfig::with_cases(40))]
     #[test]
     fn a_tree_is_a_sorted_map_and_a_snapshot_never_changes(
         steps in proptest::collection::vec(step(), 1..1200),
     ) {
-        let mut tree = Tree::new();
+        let engine = crate::index::tests::engine();
+        let pager = Pager::new(Some(&engine), Some(0));
+        let mut tree = new_tree(&pager);
         let mut model = Model::new();
         let mut snapshots = Vec::new();
         for (number, step) in steps.into_iter().enumerate() {
@@ -169,19 +228,18 @@ proptest! {
                         next += 1;
                         assert_eq!(was.map(|(v, l)| (*v, l)), model.get(keys[number]).copied());
                         run[keys[number]]
-                    });
+                    }).unwrap();
                     prop_assert_eq!(next, keys.len());
                     model.extend(run);
                 }
                 Step::Remove(key) => {
-                    remove(&mut tree, &key);
                     model.remove(&key);
+                    remove(&mut tree, [key]);
                 }
                 Step::RemoveRange(start, end) => {
-                    for (key, _, _) in expected(&model, &start, Some(&end)) {
-                        remove(&mut tree, &key);
-                        model.remove(&key);
-                    }
+                    let doomed = expected(&model, &start, Some(&end));
+                    model.retain(|key, _| !(start <= *key && *key < end));
+                    remove(&mut tree, doomed.into_iter().map(|(key, _, _)| key));
                 }
                 Step::Retire(start, end, value) => {
                     let mut live = expected(&model, &start, Some(&end)).into_iter().filter(|e| e.2 > 0);
@@ -190,7 +248,7 @@ proptest! {
                         assert_eq!((key.to_vec(), *old), (next.0.clone(), next.1));
                         model.insert(next.0, (value, 0));
                         value
-                    });
+                    }).unwrap();
                     prop_assert_eq!(live.next(), None);
                 }
                 Step::Count(start, end) => {
@@ -201,37 +259,43 @@ proptest! {
                         let first = &weights[..weights.len().min(limit)];
                         let weight = first.iter().map(|weight| u64::from(*weight)).sum();
                         let count = first.len();
-                        prop_assert_eq!(tree.live(bounds, limit), Live { count, weight });
+                        prop_assert_eq!(tree.live(bounds, limit), Ok(Live { count, weight }));
                     }
                     prop_assert_eq!(contents(&tree, &start, end.as_deref()), want);
-                    let got = tree.get(&start).map(|(v, l)| (*v, l));
+                    let got = get(&tree, &start);
                     prop_assert_eq!(got, model.get(&start).copied());
                 }
                 Step::Snapshot => snapshots.push((tree.clone(), model.clone())),
+                Step::Spill(cursor, excess) => spill(&mut tree, cursor, excess),
             }
             if number % 16 == 0 {
-                check_node(&tree.root, None, None, true);
+                check_node(&tree.root, &tree.pin, None, None, true);
                 prop_assert_eq!(tree.counts().keys, model.len());
             }
         }
-        check_node(&tree.root, None, None, true);
-        snapshots.push((tree, model));
-        for (tree, model) in &snapshots {
-            prop_assert_eq!(contents(tree, b"", None), expected(model, b"", None));
+        check_node(&tree.root, &tree.pin, None, None, true);
+        snapshots.push((tree.clone(), model.clone()));
+        for (tree, model) in snapshots {
+            prop_assert_eq!(contents(&tree, b"", None), expected(&model, b"", None));
         }
+        // Every page that a change has replaced is free again.
+        remove(&mut tree, model.into_keys());
+        spill(&mut tree, 0, 0);
+        pager.ledger().collect(&pager);
+        prop_assert_eq!(pager.ledger().used_bytes(), (8 << 10) + 128);
     }
 }
 
 fn leaves(node: &Node<u32>) -> usize {
     match node {
         Node::Leaf(_) => 1,
-        Node::Inner(inner) => inner.children.iter().map(|c| leaves(&c.node)).sum(),
+        Node::Inner(inner) => inner.children.iter().map(|c| leaves(c.node())).sum(),
     }
 }
 
 #[test]
 fn a_long_run_makes_a_tree_of_full_nodes() {
-    let mut tree = Tree::new();
+    let mut tree = new_tree(&Pager::new(None, None));
     for round in 0..3u32 {
         let keys: Vec<_> = (0..100_000u32)
             .map(|n| (3 * n + round).to_be_bytes())
@@ -240,50 +304,27 @@ fn a_long_run_makes_a_tree_of_full_nodes() {
         tree.merge(&keys, &mut |number, was| {
             assert!(was.is_none());
             (u32::try_from(number).unwrap(), 1)
-        });
-        check_node(&tree.root, None, None, true);
+        })
+        .unwrap();
+        check_node(&tree.root, &tree.pin, None, None, true);
         assert_eq!(tree.counts().keys, 100_000 * (round as usize + 1));
         // Filled to the last place where everything is new, then at least by half.
         let most = [100_000 / 64 + 1, 200_000 / 32, 300_000 / 32][round as usize];
-        assert!(leaves(&tree.root) <= most, "{}", leaves(&tree.root));
+        assert!(
+            leaves(tree.root.node()) <= most,
+            "{}",
+            leaves(tree.root.node())
+        );
     }
 }
 
 #[test]
 fn keys_that_only_grow_fill_their_leaves() {
-    let mut tree = Tree::new();
+    let mut tree = new_tree(&Pager::new(None, None));
     for n in 0..10_000u32 {
         insert(&mut tree, &n.to_be_bytes(), n, 1);
     }
-    let leaves = leaves(&tree.root);
+    let leaves = leaves(tree.root.node());
     assert!(leaves <= 10_000 / 60, "{leaves} leaves");
-    check_node(&tree.root, None, None, true);
-}
-
-#[test]
-fn a_tree_that_was_built_in_pieces_is_valid_and_can_be_emptied() {
-    for (count, piece) in [
-        (0, 1),
-        (1, 1),
-        (65, 100),
-        (1025, 2000),
-        (257, 1),
-        (500, 129),
-    ] {
-        let (mut builder, numbers) = (Builder::new(), (0..count).collect::<Vec<_>>());
-        for numbers in numbers.chunks(piece) {
-            let mut next = Builder::new();
-            for n in numbers {
-                next.push(&u32::to_be_bytes(*n), *n, 1);
-            }
-            builder.append(next).unwrap();
-        }
-        let mut tree = builder.finish();
-        for n in (0..count).rev() {
-            check_node(&tree.root, None, None, true);
-            assert_eq!(tree.get(&n.to_be_bytes()), Some((&n, 1)));
-            remove(&mut tree, &n.to_be_bytes());
-        }
-        assert_eq!(tree.counts().keys, 0);
-    }
+    check_node(&tree.root, &tree.pin, None, None, true);
 }

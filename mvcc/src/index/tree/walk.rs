@@ -2,7 +2,9 @@
 
 use std::ops::ControlFlow;
 
-use super::{Bounds, Inner, KeyParts, LazyLocator, Leaf, MAX_CHILDREN, Node, Span, Tree};
+use super::child::Child;
+use super::{Bounds, Inner, KeyParts, LazyLocator, Leaf, MAX_CHILDREN, Node, Span, Tree, Value};
+use crate::index::pager::{Loaded, Pin};
 
 /// The order of a walk.
 #[derive(Clone, Copy)]
@@ -42,66 +44,61 @@ struct Edges<'b> {
     end: Option<&'b [u8]>,
 }
 
+/// Its methods break with the outcome of the walk.
 struct Walk<'r, E, F> {
+    pin: &'r Pin,
     order: Order<'r>,
     enter: E,
     each: F,
 }
 
-impl<V> Tree<V> {
+impl<V: Value> Tree<V> {
     /// Calls `each` with the entries in `bounds` until it breaks, except in subtrees that `enter` rejects.
-    pub(in crate::index) fn walk<'t>(
-        &'t self,
+    pub(in crate::index) fn walk(
+        &self,
         bounds: Bounds<'_>,
         order: Order<'_>,
         enter: impl FnMut(&Subtree) -> bool,
-        each: impl FnMut(Visited<'t, V>) -> ControlFlow<()>,
-    ) {
+        each: impl FnMut(Visited<'_, V>) -> ControlFlow<()>,
+    ) -> Loaded<()> {
         if bounds.end.is_some_and(|end| end <= bounds.start) {
-            return;
+            return Ok(());
         }
         let edges = Edges {
             start: Some(bounds.start),
             end: bounds.end,
         };
-        let _stopped: ControlFlow<()> = Walk { order, enter, each }.node(&self.root, edges, 0);
-    }
-
-    /// Calls `f` with every entry in `bounds` in ascending order, until it breaks.
-    pub(in crate::index) fn visit<'t>(
-        &'t self,
-        bounds: Bounds<'_>,
-        f: &mut dyn FnMut(KeyParts<'t>, &'t V, u32) -> ControlFlow<()>,
-    ) {
-        let each = |entry: Visited<'t, V>| f(entry.key, entry.value, entry.weight);
-        self.walk(bounds, Order::Forward, |_| true, each);
+        let mut walk = Walk {
+            pin: &self.pin,
+            order,
+            enter,
+            each,
+        };
+        let stopped = walk.child(&self.root, edges, 0).break_value();
+        stopped.unwrap_or(Ok(()))
     }
 }
 
 impl<E: FnMut(&Subtree) -> bool, F> Walk<'_, E, F> {
-    fn node<'t, V>(
+    fn child<V: Value>(
         &mut self,
-        node: &'t Node<V>,
+        child: &Child<V>,
         edges: Edges<'_>,
         position: usize,
-    ) -> ControlFlow<()>
+    ) -> ControlFlow<Loaded<()>>
     where
-        F: FnMut(Visited<'t, V>) -> ControlFlow<()>,
+        F: FnMut(Visited<'_, V>) -> ControlFlow<()>,
     {
-        match node {
-            Node::Leaf(leaf) => self.leaf(leaf, edges, position),
-            Node::Inner(inner) => self.inner(inner, edges, position),
+        match child.read(self.pin).as_deref() {
+            Ok(Node::Leaf(leaf)) => self.leaf(leaf, edges, position).map_break(Ok),
+            Ok(Node::Inner(inner)) => self.inner(inner, edges, position),
+            Err(error) => ControlFlow::Break(Err(*error)),
         }
     }
 
-    fn leaf<'t, V>(
-        &mut self,
-        leaf: &'t Leaf<V>,
-        edges: Edges<'_>,
-        position: usize,
-    ) -> ControlFlow<()>
+    fn leaf<V>(&mut self, leaf: &Leaf<V>, edges: Edges<'_>, position: usize) -> ControlFlow<()>
     where
-        F: FnMut(Visited<'t, V>) -> ControlFlow<()>,
+        F: FnMut(Visited<'_, V>) -> ControlFlow<()>,
     {
         let (first, after) = leaf.range(edges.start, edges.end);
         let backward = matches!(self.order, Order::Backward);
@@ -122,14 +119,14 @@ impl<E: FnMut(&Subtree) -> bool, F> Walk<'_, E, F> {
         ControlFlow::Continue(())
     }
 
-    fn inner<'t, V>(
+    fn inner<V: Value>(
         &mut self,
-        inner: &'t Inner<V>,
+        inner: &Inner<V>,
         edges: Edges<'_>,
         mut position: usize,
-    ) -> ControlFlow<()>
+    ) -> ControlFlow<Loaded<()>>
     where
-        F: FnMut(Visited<'t, V>) -> ControlFlow<()>,
+        F: FnMut(Visited<'_, V>) -> ControlFlow<()>,
     {
         let (first, last) = inner.range(edges.start, edges.end);
         // The rank, number and position of each child.
@@ -144,7 +141,7 @@ impl<E: FnMut(&Subtree) -> bool, F> Walk<'_, E, F> {
             Order::Backward => children.reverse(),
             Order::Ranked(rank) => {
                 for child in &mut *children {
-                    child.0 = rank(&inner.children[child.1].node.stamps().get());
+                    child.0 = rank(&inner.children[child.1].span());
                 }
                 children.sort_unstable();
             }
@@ -156,13 +153,13 @@ impl<E: FnMut(&Subtree) -> bool, F> Walk<'_, E, F> {
                 end: edges.end.filter(|_| i == last),
             };
             let subtree = Subtree {
-                span: child.node.stamps().get(),
+                span: child.span(),
                 live: child.counts.live,
                 inside: edges.start.is_none() && edges.end.is_none(),
                 position,
             };
             if (self.enter)(&subtree) {
-                self.node(&child.node, edges, position)?;
+                self.child(child, edges, position)?;
             }
         }
         ControlFlow::Continue(())

@@ -7,7 +7,8 @@ use std::ops::AddAssign;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU32, AtomicU64, Ordering, fence};
 
-use super::{Bounds, Node, Place, Tree};
+use super::{Bounds, Node, Place, Tree, Value};
+use crate::index::pager::{Loaded, Pin};
 
 /// What one entry weighs.
 #[derive(Debug)]
@@ -103,16 +104,17 @@ impl AddAssign for Live {
     }
 }
 
-impl<V: Clone> Tree<V> {
+impl<V: Value> Tree<V> {
     /// The live entries within `bounds`, the first `limit` of them: costs the depth of the tree, not the length of the
     /// range.
-    pub(in crate::index) fn live(&self, bounds: Bounds<'_>, limit: usize) -> Live {
+    pub(in crate::index) fn live(&self, bounds: Bounds<'_>, limit: usize) -> Loaded<Live> {
         let mut sum = Live::default();
         if bounds.end.is_none_or(|end| end > bounds.start) {
             let (start, end) = (Some(bounds.start), bounds.end);
-            self.root.add_live(start, end, limit, &mut sum);
+            let root = self.root.read(&self.pin)?;
+            root.add_live(&self.pin, start, end, limit, &mut sum)?;
         }
-        sum
+        Ok(sum)
     }
 
     /// The newest main revision of which weights may be that were read in this tree before the call.
@@ -131,20 +133,20 @@ impl<V: Clone> Tree<V> {
         if was != is {
             self.reweighed.set(main);
         }
-        let mut node = &*self.root;
+        let mut child = &self.root;
         let mut children = place.children.iter();
         loop {
+            if was != is {
+                child.weight.change(was, is);
+            }
+            let node = child.node();
             node.stamps().touch(main, version);
             match node {
                 Node::Inner(inner) => {
                     let i = children
                         .next()
                         .expect("the place has a child for each level");
-                    let child = &inner.children[usize::from(*i)];
-                    if was != is {
-                        child.weight.change(was, is);
-                    }
-                    node = &child.node;
+                    child = &inner.children[usize::from(*i)];
                 }
                 Node::Leaf(leaf) => {
                     return leaf.weights[place.at.expect("the entry was found")].set(is);
@@ -154,9 +156,16 @@ impl<V: Clone> Tree<V> {
     }
 }
 
-impl<V> Node<V> {
+impl<V: Value> Node<V> {
     /// Adds the live entries of a range until `sum` has `limit`.
-    fn add_live(&self, start: Option<&[u8]>, end: Option<&[u8]>, limit: usize, sum: &mut Live) {
+    fn add_live(
+        &self,
+        pin: &Pin,
+        start: Option<&[u8]>,
+        end: Option<&[u8]>,
+        limit: usize,
+        sum: &mut Live,
+    ) -> Loaded<()> {
         match self {
             Self::Leaf(leaf) => {
                 let (first, after) = leaf.range(start, end);
@@ -165,7 +174,7 @@ impl<V> Node<V> {
                 let all = Live::of(weights);
                 if sum.count + all.count <= limit {
                     *sum += all;
-                    return;
+                    return Ok(());
                 }
                 let live = weights.iter().filter(|weight| weight.get() != 0);
                 for weight in live.take(limit - sum.count) {
@@ -182,13 +191,14 @@ impl<V> Node<V> {
                     if start.is_none() && end.is_none() && sum.count + all.count <= limit {
                         *sum += all;
                     } else {
-                        child.node.add_live(start, end, limit, sum);
+                        child.read(pin)?.add_live(pin, start, end, limit, sum)?;
                     }
                     if sum.count == limit {
-                        return;
+                        break;
                     }
                 }
             }
         }
+        Ok(())
     }
 }

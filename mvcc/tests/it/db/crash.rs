@@ -88,7 +88,7 @@ fn work(fixture: &Fixture) -> i64 {
 fn verify(crashed: &Fixture, rule: CrashRule, seed: u64, durable: i64) {
     let fixture = Fixture {
         disk: crashed.disk.crash_image(rule, seed),
-        ..Fixture::new(crashed.engine)
+        ..Fixture::new(crashed.engine).paging(crashed.is_paging)
     };
     let what = format!("{rule:?} after operation {seed}");
     let read_only = (durable > 0).then(|| {
@@ -113,15 +113,25 @@ fn verify(crashed: &Fixture, rule: CrashRule, seed: u64, durable: i64) {
 }
 
 fn fail_each_operation(engine: EngineKind, fault: Fault, rules: &[CrashRule]) {
-    let undisturbed = Fixture::new(engine);
+    fail_operations(|_| Fixture::new(engine), fault, |_| rules, 1);
+}
+
+/// `fixture` and `rules` receive the number of the operation that fails.
+fn fail_operations<'r>(
+    fixture: impl Fn(u64) -> Fixture,
+    fault: Fault,
+    rules: impl Fn(usize) -> &'r [CrashRule],
+    step: usize,
+) {
+    let undisturbed = fixture(0);
     assert_eq!(work(&undisturbed), TRANSACTIONS);
     let operations = undisturbed.disk.op_count();
     assert!(operations > 30, "only {operations} operations");
-    for operation in 0..operations {
-        let fixture = Fixture::new(engine);
+    for operation in (0..operations).step_by(step) {
+        let fixture = fixture(operation);
         fixture.disk.fail_at(operation, fault);
         let durable = work(&fixture);
-        for rule in rules {
+        for rule in rules(usize::try_from(operation).unwrap()) {
             verify(&fixture, *rule, operation, durable);
         }
     }
@@ -145,6 +155,22 @@ fn the_btree_engine_survives_an_io_error_at_any_operation() {
 #[test]
 fn the_lsm_engine_survives_an_io_error_at_any_operation() {
     fail_each_operation(EngineKind::Lsm, Fault::Eio, &[CrashRule::LoseUnsynced]);
+}
+
+/// It fails every third operation, or each one if `VARVE_DB_SEEDS` is set.
+#[test]
+fn a_paging_database_survives_crashes_and_io_errors() {
+    let step = std::env::var_os("VARVE_DB_SEEDS").map_or(3, |_| 1);
+    let rule =
+        |operation| std::slice::from_ref(&CrashRule::ALL[operation / step % CrashRule::ALL.len()]);
+    for engine in super::support::ENGINES {
+        let fixture = |operation| Fixture {
+            disk: varve_vfs::SimFs::for_seed(operation),
+            ..Fixture::new(engine).paging(true)
+        };
+        fail_operations(fixture, Fault::Crash, rule, step);
+        fail_operations(fixture, Fault::Eio, |_| &[CrashRule::LoseUnsynced], step);
+    }
 }
 
 #[test]

@@ -14,6 +14,8 @@ use varve_vfs::Fault;
 use super::support::{ENGINES, Fixture, texts};
 
 const KEYS: usize = 3000;
+/// The index does not hold a value of this length.
+const IN_A_ROW: &str = "a longer value";
 
 fn fill(db: &Db, value: &str) -> i64 {
     db.transaction(|tx| (0..KEYS).try_for_each(|n| tx.put(format!("{n:04}"), value)))
@@ -50,18 +52,18 @@ fn live_iterators_survive_overwrites_compaction_and_closing() {
     for engine in ENGINES {
         let fixture = Fixture::new(engine);
         let db = fixture.open();
-        let old = fill(&db, "old");
+        let old = fill(&db, IN_A_ROW);
         let mut iter = db.range(..).unwrap();
         let history = db.history("0007").unwrap();
-        assert_eq!(texts(iter.by_ref().take(5)), expected("old")[..5]);
+        assert_eq!(texts(iter.by_ref().take(5)), expected(IN_A_ROW)[..5]);
         for value in ["new", "newer", "newest"] {
             db.compact(fill(&db, value)).unwrap();
         }
         assert!(matches!(db.snapshot_at(old), Err(Error::Compacted)));
         db.close().unwrap();
-        assert_eq!(texts(iter), expected("old")[5..]);
+        assert_eq!(texts(iter), expected(IN_A_ROW)[5..]);
         let values: Vec<_> = history.map(|e| e.unwrap().value().cloned()).collect();
-        assert_eq!(values, [Some("old".into())]);
+        assert_eq!(values, [Some(IN_A_ROW.into())]);
     }
 }
 
@@ -69,7 +71,7 @@ fn live_iterators_survive_overwrites_compaction_and_closing() {
 fn an_iterator_ends_after_a_read_error() {
     let fixture = Fixture::new(ENGINES[0]);
     let db = fixture.open();
-    fill(&db, "v");
+    fill(&db, IN_A_ROW);
     // Otherwise, the rows are read from memory.
     db.flush().unwrap();
     let mut tx = db.begin().unwrap();
@@ -143,7 +145,7 @@ fn read_ahead_is_bounded() {
             .map(|(i, _)| reads.load(Ordering::Relaxed) - i);
         ahead.max().unwrap()
     };
-    fill(&db, "v");
+    fill(&db, IN_A_ROW);
     assert_eq!(max_ahead(&mut db.range(..).unwrap().take(1)), 3);
     assert_eq!(max_ahead(&mut db.range(..).unwrap()), 256);
     assert_eq!(max_ahead(&mut db.range(..).unwrap().rev()), 256);

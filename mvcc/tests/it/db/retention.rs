@@ -5,7 +5,6 @@ use std::thread;
 use std::time::Duration;
 
 use bytes::Bytes;
-use varve_backend::Engine;
 use varve_mvcc::backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::{Db, Durability, EngineKind, ManualClock};
 use varve_vfs::Fs;
@@ -95,15 +94,14 @@ fn closing_completes_retention_and_saves_the_index() {
     };
     let engine = BtreeEngine::open_standalone(fixture.disk.shared(), "/data/app/db", options);
     let engine = engine.unwrap();
-    assert!(engine.hint().is_some());
     assert!((10_000..10_010).contains(&engine.check().keys));
     drop(engine);
 
-    // Neither opening nor closing has anything to compact, so the saved index stays as it is.
-    let hint = || fixture.disk.read("/data/app/db.hint".as_ref()).unwrap();
-    let before = hint();
+    // Neither opening nor closing has anything to compact, so the index file stays as it is.
+    let index = || fixture.disk.read("/data/app/db.index".as_ref()).unwrap();
+    let before = index();
     open().close().unwrap();
-    assert_eq!(hint(), before);
+    assert_eq!(index(), before);
 }
 
 /// Otherwise its deletions could not be committed in parts on a full disk.

@@ -20,6 +20,8 @@ pub(super) struct Fixture {
     pub clock: Arc<ManualClock>,
     pub engine: EngineKind,
     pub descriptors: Descriptors,
+    /// Whether the index has no memory, so that every operation reads or writes its file.
+    pub is_paging: bool,
 }
 
 /// Simulates a process that has no file descriptors left.
@@ -56,25 +58,35 @@ impl Fixture {
             clock: Arc::default(),
             engine,
             descriptors: Descriptors::default(),
+            is_paging: false,
         }
+    }
+
+    pub(super) fn paging(self, is_paging: bool) -> Self {
+        Self { is_paging, ..self }
     }
 
     /// The same database after a power loss.
     pub(super) fn crashed(&self) -> Self {
         Self {
             disk: self.disk.crash_image(CrashRule::LoseUnsynced, 0),
-            ..Self::new(self.engine)
+            ..Self::new(self.engine).paging(self.is_paging)
         }
     }
 
     pub(super) fn options(&self) -> DbOptions {
-        Db::options()
-            .engine(self.engine)
-            .file_system(Arc::new(Hooked::new(
-                self.disk.shared(),
-                self.descriptors.clone(),
-            )))
-            .clock(self.clock.clone())
+        let options = Db::options();
+        if self.is_paging {
+            options.index_memory(0)
+        } else {
+            options
+        }
+        .engine(self.engine)
+        .file_system(Arc::new(Hooked::new(
+            self.disk.shared(),
+            self.descriptors.clone(),
+        )))
+        .clock(self.clock.clone())
     }
 
     pub(super) fn open(&self) -> Db {

@@ -176,8 +176,8 @@ impl Repair<'_> {
     fn remove_saved_index(&self, case: &Case) -> Result<(), StartError> {
         let database = &case.found.database;
         let path = match database.kind {
-            EngineKind::Btree => Some(database.path().with_added_extension("hint")),
-            EngineKind::Lsm => database.current_path()?.map(|store| store.join("hint")),
+            EngineKind::Btree => Some(database.path().with_added_extension("index")),
+            EngineKind::Lsm => database.current_path()?.map(|store| store.join("index")),
             _ => None,
         };
         match path.as_ref().map(|path| (path, self.fs.remove_file(path))) {

@@ -111,7 +111,9 @@ impl Files {
         let modified = |extension| metadata(extension).map(|m| (m.mtime(), m.mtime_nsec()));
         let changed = || metadata("").map(|m| (m.ctime(), m.ctime_nsec()));
         // A clean stop writes these files last.
-        let stopped = modified("hint").max(modified("freelist"));
+        let stopped = modified("index")
+            .max(modified("hint"))
+            .max(modified("freelist"));
         database.kind == EngineKind::Btree
             && stopped.is_some()
             && modified("sums") <= stopped

@@ -1,0 +1,126 @@
+//! How a checkpoint recognizes the history that it was derived from.
+
+use std::hash::{BuildHasher as _, RandomState};
+
+use varve_backend::{Direction, Stamp, View};
+
+use crate::rebuild::rows_between;
+use crate::revision::{Revision, RowKey};
+use crate::rows::load;
+use crate::schema::KEY;
+use crate::varint::{self, Input};
+
+/// Starts each stamp that is a token.
+const TOKEN_PREFIX: &[u8] = b"varve-index";
+
+/// Replaces a token when its checkpoint no longer holds.
+pub(super) const NO_TOKEN: Stamp = Stamp::from_array([0]);
+
+#[derive(Clone, Debug)]
+pub(crate) enum Binding {
+    /// A random commit stamp. An engine has it only if it descends from the checkpoint's commit, and if no other program
+    /// has written since. `Db` uses this.
+    Token(Stamp),
+    /// Checksums of rows that no compaction up to the checkpoint's revision removes. A `Store` uses this, because its
+    /// stamp belongs to its owner.
+    Rows {
+        /// Of the newest row up to that revision.
+        newest: u32,
+        /// Of puts that were live then, spread over all keys.
+        samples: Vec<(Revision, u32)>,
+    },
+}
+
+pub(super) fn is_token(stamp: Option<Stamp>) -> bool {
+    stamp.is_some_and(|stamp| stamp.as_bytes().starts_with(TOKEN_PREFIX))
+}
+
+/// The main revision and the checksum of the newest row up to `until`. Both are 0 if there is no row.
+pub(super) fn newest_row(view: &View, until: i64) -> Option<(i64, u32)> {
+    let range = rows_between(None, until);
+    let mut rows = view.scan(KEY, &range, Direction::Backward).ok()?;
+    let Some((key, record)) = rows.next().ok()? else {
+        return Some((0, 0));
+    };
+    let checksum = crc32c::crc32c_append(crc32c::crc32c(&key), &record);
+    Some((RowKey::decode(&key).ok()?.revision.main, checksum))
+}
+
+fn checksum(view: &View, put: Revision) -> Option<u32> {
+    Some(crc32c::crc32c(&load(view, put).ok()?))
+}
+
+impl Binding {
+    pub(super) fn new_token() -> Self {
+        let random = [0, 1].map(|half| RandomState::new().hash_one(half).to_le_bytes());
+        let token = Stamp::new(&[TOKEN_PREFIX, random.as_flattened()].concat());
+        Self::Token(token.expect("it is short enough"))
+    }
+
+    pub(super) fn of_rows(view: &View, revision: i64, puts: Vec<Revision>) -> Option<Self> {
+        let samples = puts
+            .into_iter()
+            .map(|put| Some((put, checksum(view, put)?)));
+        Some(Self::Rows {
+            newest: newest_row(view, revision)?.1,
+            samples: samples.collect::<Option<_>>()?,
+        })
+    }
+
+    /// Whether a checkpoint of `revision` belongs to the store of `view`, which has `stamp` and has accepted a compaction
+    /// at `compacted`.
+    pub(super) fn holds(
+        &self,
+        revision: i64,
+        view: &View,
+        stamp: Option<Stamp>,
+        compacted: i64,
+    ) -> bool {
+        match self {
+            Self::Token(token) => stamp == Some(*token),
+            Self::Rows { newest, samples } => {
+                let matches = |(put, expected): &(_, u32)| checksum(view, *put) == Some(*expected);
+                // A later compaction may have removed a tombstone that the checkpoint lacks.
+                compacted <= revision
+                    && newest_row(view, revision).is_some_and(|(_, found)| found == *newest)
+                    && samples.iter().all(matches)
+            }
+        }
+    }
+
+    pub(super) fn encode(&self, out: &mut Vec<u8>) {
+        match self {
+            Self::Token(token) => {
+                varint::put(out, 0);
+                varint::put_bytes(out, token.as_bytes());
+            }
+            Self::Rows { newest, samples } => {
+                varint::put(out, 1);
+                varint::put(out, u64::from(*newest));
+                varint::put_len(out, samples.len());
+                for (put, checksum) in samples {
+                    varint::put(out, put.main.cast_unsigned());
+                    varint::put(out, put.sub.cast_unsigned());
+                    varint::put(out, u64::from(*checksum));
+                }
+            }
+        }
+    }
+
+    pub(super) fn decode(input: &mut Input<'_>) -> Option<Self> {
+        let sample = |input: &mut Input<'_>| {
+            let put = Revision::new(input.fitting()?, input.fitting()?);
+            Some((put, input.fitting()?))
+        };
+        match input.number()? {
+            0 => Stamp::new(input.bytes()?)
+                .filter(|token| is_token(Some(*token)))
+                .map(Self::Token),
+            1 => Some(Self::Rows {
+                newest: input.fitting()?,
+                samples: input.list(sample)?,
+            }),
+            _ => None,
+        }
+    }
+}

@@ -1,0 +1,154 @@
+//! When checkpoints are written: on closing, and by the short-lived thread `mvcc-checkpoint` when one is due.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use super::save;
+use super::state::{Backlog, Current, Role};
+use crate::core::Core;
+use crate::panic::on_panic;
+
+/// The most that a `Db` replays after a crash, unless checkpoints are larger than that.
+const MAX_INTERVAL_BYTES: u64 = 32 << 20;
+const MIN_INTERVAL_BYTES: u64 = 2 << 10;
+
+/// Closing a `Db` leaves less than this to the next open. It reads that faster than a checkpoint can be written.
+const CHEAP_BACKLOG: Backlog = Backlog {
+    rows: 64,
+    bytes: 1 << 20,
+};
+/// A `Db` with fewer rows and keys gets no file.
+const TINY_ROWS: u64 = 1000;
+
+/// A node takes about this many times its stored size in memory.
+const EXPANSION: u64 = 8;
+
+/// The backlog between two checkpoints. It grows with `written`, the size of the last one, which keeps the cost per
+/// write constant.
+fn interval(core: &Core, written: u64) -> u64 {
+    match core.checkpoints.role {
+        Role::Store => {
+            let keys = core.writer.lock().index.keys();
+            (keys.max(core.options.hint_from_keys) as u64)
+                .max(written / 16)
+                .max(1)
+        }
+        Role::Db { budget, .. } => (budget as u64 / 4)
+            .clamp(MIN_INTERVAL_BYTES, MAX_INTERVAL_BYTES)
+            .max(written.saturating_mul(2)),
+    }
+}
+
+/// Schedules the first checkpoint of a store that was just opened.
+pub(crate) fn schedule(core: &Core, has_checkpoint: bool) {
+    core.checkpoints.set_due(interval(core, 0));
+    if !has_checkpoint && core.checkpoints.role == Role::Store {
+        core.checkpoints.request();
+    }
+}
+
+/// Whether a checkpoint is due and useful. If it is only due, this postpones it.
+fn is_wanted(core: &Core) -> bool {
+    let state = &core.checkpoints;
+    if !state.is_due() {
+        return false;
+    }
+    let is_small = || core.writer.lock().index.keys() < core.options.hint_from_keys;
+    if state.role == Role::Store && is_small() {
+        state.take_request();
+        state.set_due(state.cost().saturating_add(interval(core, 0)));
+        return false;
+    }
+    true
+}
+
+/// Starts the thread if a checkpoint is due.
+pub(crate) fn begin(core: &Arc<Core>) {
+    if !core.checkpoints.is_due() {
+        return;
+    }
+    let mut worker = core.checkpoints.worker.lock();
+    if worker.is_running || !is_wanted(core) {
+        return;
+    }
+    let for_thread = Arc::clone(core);
+    let work = move || on_panic(|| run(&for_thread), || for_thread.fail_after_panic());
+    // Without a thread there is no checkpoint until the store closes.
+    let builder = std::thread::Builder::new().name("mvcc-checkpoint".into());
+    worker.thread = builder.spawn(work).ok();
+    worker.is_running = worker.thread.is_some();
+}
+
+fn run(core: &Core) {
+    loop {
+        keep_if_due(core);
+        let mut worker = core.checkpoints.worker.lock();
+        worker.is_running = core.checkpoints.is_due();
+        if !worker.is_running {
+            return;
+        }
+    }
+}
+
+/// Writes a checkpoint on this thread, if one is due.
+pub(crate) fn keep_if_due(core: &Core) {
+    let mut current = core.checkpoints.current.lock();
+    if is_wanted(core) {
+        attempt(core, &mut current);
+    }
+}
+
+/// Writes a checkpoint of a store that is closing, unless the next open would gain too little.
+pub(crate) fn keep_on_closing(core: &Core) {
+    let state = &core.checkpoints;
+    let mut current = state.current.lock();
+    let writer = core.writer.lock();
+    let (pager, keys) = (Arc::clone(writer.index.pager()), writer.index.keys() as u64);
+    drop(writer);
+    let has_checkpoint = current.as_ref().is_some_and(|c| c.is_of(&pager));
+    let Backlog { rows, bytes } = state.backlog();
+    let is_wanted = match state.role {
+        Role::Store => rows > 0 || (!has_checkpoint && keys > 0),
+        Role::Db {
+            is_read_only: true, ..
+        } => false,
+        Role::Db { .. } if bytes >= CHEAP_BACKLOG.bytes => true,
+        Role::Db { .. } if has_checkpoint => rows >= CHEAP_BACKLOG.rows,
+        Role::Db { .. } => rows.max(keys) >= TINY_ROWS || pager.has_file(),
+    };
+    if !state.is_closed.swap(true, Ordering::SeqCst) && is_wanted {
+        attempt(core, &mut current);
+    }
+}
+
+/// Writes a checkpoint, and schedules the next one. After a failure, that is one interval later.
+pub(super) fn attempt(core: &Core, current: &mut Option<Current>) {
+    let state = &core.checkpoints;
+    state.take_request();
+    // Otherwise, each transaction would wake the background thread meanwhile.
+    state.set_due(u64::MAX);
+    match save(core, current).and_then(|written| Ok(written.max(shrink(core, current)?))) {
+        Ok(written) => state.set_due(interval(core, written)),
+        Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
+        Err(_) => state.set_due(state.cost().saturating_add(interval(core, 0))),
+    }
+}
+
+/// If most of the file is free and the rest fits in memory, moves that to the start. Returns the bytes written.
+fn shrink(core: &Core, current: &mut Option<Current>) -> io::Result<u64> {
+    let mut writer = core.writer.lock();
+    let pager = Arc::clone(writer.index.pager());
+    let fits = |used: u64| {
+        pager
+            .budget()
+            .is_none_or(|budget| used * EXPANSION < budget as u64)
+    };
+    if !pager.ledger().sparse_bytes().is_some_and(fits) {
+        return Ok(0);
+    }
+    writer.index.relocate()?;
+    core.publish(&mut writer, 0);
+    drop(writer);
+    save(core, current)
+}

@@ -1,0 +1,353 @@
+//! An open with a checkpoint must find what the rows say, whatever happened since the checkpoint.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use fastrand::Rng;
+use varve_backend::{Backend, BackendOptions, Direction, Engine, KeyRange};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_vfs::{CrashRule, Fs as _, OpenOptions, SimFs};
+
+use super::inspect::{IndexStatus, inspect_index};
+use super::*;
+use crate::restore::restore;
+use crate::schema::KEY;
+use crate::{RangeOptions, Store, StoreOptions};
+
+const fn db(budget: usize) -> Role {
+    Role::Db {
+        budget,
+        is_read_only: false,
+    }
+}
+
+fn engine(disk: &SimFs) -> Arc<dyn Engine> {
+    let options = BtreeOptions {
+        sidecars: true,
+        ..BtreeOptions::default()
+    };
+    Arc::new(BtreeEngine::open_with_checksums(disk.shared(), "/db", options).unwrap())
+}
+
+fn options() -> StoreOptions {
+    StoreOptions {
+        manual: true,
+        compaction_hash: false,
+        compaction_batch_limit: 40,
+        ..StoreOptions::default()
+    }
+}
+
+fn open(disk: &SimFs, role: Role) -> Store {
+    let backend = Backend::open(engine(disk), BackendOptions::manual()).unwrap();
+    Store::open_as(backend, options(), role).unwrap()
+}
+
+fn checkpoint(store: &Store) -> bool {
+    save(store.core(), &mut store.core().checkpoints.current.lock()).is_ok()
+}
+
+fn has_checkpoint(store: &Store) -> bool {
+    store.core().checkpoints.current.lock().is_some()
+}
+
+fn status(store: &Store) -> IndexStatus {
+    store.backend().force_commit().unwrap();
+    inspect_index(store.backend().engine()).unwrap().status
+}
+
+fn key(n: u16) -> Bytes {
+    format!("{}/{n:04}", "k".repeat(usize::from(n % 3) + 1)).into()
+}
+
+fn write(store: &Store, rng: &mut Rng) {
+    let (mut txn, mut written) = (store.write(), Vec::new());
+    let count = if rng.u8(..6) == 0 { 150 } else { 3 };
+    for _ in 0..count {
+        let (key, lease) = (key(rng.u16(..1500)), rng.i64(-8..4).max(0));
+        if written.contains(&key) {
+            continue;
+        }
+        written.push(key.clone());
+        if rng.u8(..3) == 0 {
+            txn.delete(key).unwrap();
+            continue;
+        }
+        if lease > 0 && !store.lessor().lookup(lease) {
+            txn.lease_grant(lease, 1000).unwrap();
+        }
+        txn.put(key, vec![7; rng.usize(..20)].into(), lease)
+            .unwrap();
+    }
+    txn.end();
+    match rng.u8(..30) {
+        0 => drop(store.write().lease_revoke(rng.i64(1..4))),
+        1 => drop(store.write().delete_prefix(format!("kk/0{}", rng.u8(..10)))),
+        _ => {}
+    }
+}
+
+fn compact(store: &Store, at: i64) {
+    // It may be compacted already.
+    drop(store.write().compact(at));
+    while store.step_compaction().unwrap() {}
+}
+
+/// Compares the store with one that has read all rows.
+fn assert_matches_rows(store: &Store) {
+    let rebuilt = restore(store.backend(), db(usize::MAX), false, &options()).unwrap();
+    let (view, expected) = (store.read(), rebuilt.writer.index.view());
+    assert_eq!(view.revision(), rebuilt.writer.revision);
+    let (compacted, all) = (view.compact_revision(), crate::index::Bounds::ALL);
+    let index = &view.published.index;
+    for key in (0..1500).map(key) {
+        let writes = |index: &crate::index::IndexView| {
+            let writes = index.writes(&key, compacted, i64::MAX).unwrap()?;
+            let entries: Vec<_> = writes.positions.clone().map(|i| writes.entry(i)).collect();
+            (!entries.is_empty()).then_some((entries, writes.weight))
+        };
+        assert_eq!(writes(index), writes(&expected), "{key:?}");
+        assert_eq!(store.lessor().lease_of(&key), rebuilt.lessor.lease_of(&key));
+    }
+    assert_eq!(index.size(all), expected.size(all));
+    let past = compacted.max(1).midpoint(view.revision());
+    assert_eq!(index.count_at(all, past), expected.count_at(all, past));
+}
+
+fn row_count(store: &Store) -> usize {
+    let mut count = 0;
+    let mut visit = |_: &[u8], _: &[u8]| {
+        count += 1;
+        true
+    };
+    let view = store.backend().view();
+    view.visit(KEY, &KeyRange::all(), Direction::Forward, &mut visit)
+        .unwrap();
+    count
+}
+
+/// Returns how many opens used a checkpoint, and how many of those had a journal or dead rows.
+fn run(role: Role, seed: u64) -> [usize; 3] {
+    let (rng, mut disk) = (&mut Rng::with_seed(seed), SimFs::for_seed(seed));
+    let (mut store, mut used) = (open(&disk, role), [0; 3]);
+    let mut must_have_checkpoint = false;
+    for _ in 0..160 {
+        match rng.u8(..32) {
+            0..16 => write(&store, rng),
+            16..19 => drop(store.write().compact(store.revision() - rng.i64(0..8))),
+            19..25 => (0..rng.u8(..6)).for_each(|_| _ = store.step_compaction().unwrap()),
+            25..27 => must_have_checkpoint |= checkpoint(&store) && role != Role::Store,
+            27..29 => store.backend().force_commit().unwrap(),
+            _ => {
+                if rng.u8(..4) == 0 {
+                    store.close().unwrap();
+                }
+                disk = disk.crash_image(*rng.choice(&CrashRule::ALL).unwrap(), seed);
+                store = open(&disk, role);
+                assert!(
+                    has_checkpoint(&store) || !must_have_checkpoint,
+                    "seed {seed}"
+                );
+                if let Some(Current { manifest, .. }) = &*store.core().checkpoints.current.lock() {
+                    used[0] += 1;
+                    used[1] += usize::from(!manifest.journal.is_empty());
+                    used[2] += usize::from(!manifest.dead.is_empty());
+                }
+                assert_matches_rows(&store);
+            }
+        }
+    }
+    write(&store, rng);
+    compact(&store, store.revision());
+    // No compaction has left a row behind.
+    let writes = store.read().published.index.count_writes(-1, i64::MAX);
+    assert_eq!(writes, Ok(row_count(&store)), "seed {seed}");
+    assert!(checkpoint(&store));
+    assert_eq!(status(&store), IndexStatus::Valid);
+    used
+}
+
+#[test]
+fn an_open_with_a_checkpoint_finds_what_the_rows_say() {
+    let seeds: u64 = std::env::var("VARVE_DB_SEEDS").map_or(3, |text| text.parse().unwrap());
+    for role in [Role::Store, db(0), db(40 << 10), db(usize::MAX)] {
+        let runs: Vec<_> = (0..seeds).map(|seed| run(role, seed)).collect();
+        let [opens, journals, dead] =
+            [0, 1, 2].map(|i| runs.iter().map(|run| run[i]).sum::<usize>());
+        assert!(opens > 0, "{role:?}");
+        assert_eq!(dead > 0, role != Role::Store, "{role:?}");
+        // With a small budget, a whole checkpoint is usually due instead.
+        assert!(journals > 0 || role != db(usize::MAX));
+    }
+}
+
+fn filled(role: Role, seed: u64) -> (SimFs, Store) {
+    let (disk, rng) = (SimFs::new(), &mut Rng::with_seed(seed));
+    let store = open(&disk, role);
+    (0..30).for_each(|_| write(&store, rng));
+    assert!(checkpoint(&store));
+    (disk, store)
+}
+
+/// Opens a copy of `disk` with another index file.
+fn with_index(disk: &SimFs, index: &[u8], role: Role) -> Store {
+    let disk = disk.crash_image(CrashRule::KeepAll, 0);
+    let file = disk.open("/db.index".as_ref(), OpenOptions::create_truncate());
+    file.unwrap().write_all_at(index, 0).unwrap();
+    let store = open(&disk, role);
+    assert_matches_rows(&store);
+    store
+}
+
+fn index_of(disk: &SimFs) -> Vec<u8> {
+    disk.read("/db.index".as_ref()).unwrap()
+}
+
+#[test]
+fn a_checkpoint_is_used_only_for_its_own_history() {
+    for role in [Role::Store, db(0)] {
+        let (disk, store) = filled(role, 1);
+        let (index, earlier) = (index_of(&disk), disk.crash_image(CrashRule::KeepAll, 0));
+        assert!(has_checkpoint(&with_index(&disk, &index, role)));
+        assert!(!has_checkpoint(&with_index(
+            &filled(role, 2).0,
+            &index,
+            role
+        )));
+
+        // A database that was rolled back, and a copy that has diverged since.
+        (0..5).for_each(|seed| write(&store, &mut Rng::with_seed(seed)));
+        assert!(checkpoint(&store));
+        let mut newer = index_of(&disk);
+        // This destroys the previous checkpoint's slot.
+        newer[0] ^= 1;
+        assert!(!has_checkpoint(&with_index(&earlier, &newer, role)));
+        let copy = open(&earlier, role);
+        (5..12).for_each(|seed| write(&copy, &mut Rng::with_seed(seed)));
+        copy.backend().force_commit().unwrap();
+        assert!(!has_checkpoint(&with_index(&earlier, &newer, role)));
+    }
+}
+
+#[test]
+fn an_old_file_is_not_used_after_a_compaction_that_did_not_know_it() {
+    for (role, other) in [
+        (Role::Store, Role::Store),
+        (db(0), db(usize::MAX)),
+        (db(0), Role::Store),
+    ] {
+        let (disk, store) = filled(role, 1);
+        let index = index_of(&disk);
+        drop(store);
+        disk.remove_file("/db.index".as_ref()).unwrap();
+        let store = open(&disk, other);
+        store.core().checkpoints.give_up();
+        store.write().delete_prefix("kk/").unwrap();
+        store.write().put("z".into(), "".into(), 0).unwrap();
+        compact(&store, store.revision());
+        assert!(!has_checkpoint(&with_index(&disk, &index, role)));
+    }
+}
+
+#[test]
+fn writers_continue_while_checkpoints_are_written() {
+    for role in [Role::Store, db(60 << 10)] {
+        let (disk, store) = filled(role, 3);
+        std::thread::scope(|scope| {
+            let writer = scope.spawn(|| {
+                let rng = &mut Rng::with_seed(4);
+                (0..300).for_each(|_| write(&store, rng));
+            });
+            while !writer.is_finished() {
+                assert!(checkpoint(&store));
+            }
+        });
+        assert_eq!(status(&store), IndexStatus::Valid);
+        assert_matches_rows(&store);
+        assert!(has_checkpoint(&with_index(&disk, &index_of(&disk), role)));
+    }
+}
+
+#[test]
+fn a_checkpoint_writes_only_what_has_changed() {
+    let (disk, store) = filled(Role::Store, 1);
+    let whole = index_of(&disk).len() as u64 - (8 << 10);
+    store.write().put(key(5), "".into(), 0).unwrap();
+    let written = save(store.core(), &mut store.core().checkpoints.current.lock());
+    assert!(written.unwrap() < whole / 2, "{whole}");
+}
+
+#[test]
+fn a_resident_index_replaces_a_file_that_was_corrupted_under_it() {
+    let (disk, store) = filled(Role::Store, 1);
+    let file = disk.open("/db.index".as_ref(), OpenOptions::read_write());
+    file.unwrap().set_len(0).unwrap();
+    write(&store, &mut Rng::with_seed(2));
+    assert!(!checkpoint(&store) && checkpoint(&store));
+    assert_eq!(
+        (status(&store), store.failure().is_none()),
+        (IndexStatus::Valid, true)
+    );
+}
+
+#[test]
+fn a_range_deletion_continues_after_an_unreadable_leaf() {
+    let disk = SimFs::new();
+    let store = open(&disk, db(0));
+    let mut txn = store.write();
+    for n in 0..1500 {
+        txn.put(key(n), "".into(), 0).unwrap();
+    }
+    txn.end();
+    let middle = index_of(&disk).len().midpoint(8 << 10);
+    disk.spoil("/db.index".as_ref(), middle as u64 / 128 * 128)
+        .unwrap();
+    let pager = Arc::clone(store.core().writer.lock().index.pager());
+    assert_eq!(store.write().delete_prefix("k").unwrap(), 1500);
+    assert!(pager.is_broken());
+    assert_eq!(row_count(&store), 3000);
+    assert_matches_rows(&store);
+}
+
+#[test]
+fn a_received_snapshot_gets_a_new_file() {
+    let ((_, store), (disk, other)) = (filled(Role::Store, 1), filled(Role::Store, 2));
+    let count = |store: &Store| {
+        let found = store.read().range(&RangeOptions::prefix("")).unwrap();
+        let pairs = found.pairs().unwrap().into_iter();
+        pairs
+            .map(|pair| (pair.key, pair.mod_revision))
+            .collect::<BTreeMap<_, _>>()
+    };
+    let expected = count(&other);
+    drop(other);
+    store.restore(engine(&disk)).unwrap();
+    assert!(checkpoint(&store));
+    assert_eq!(
+        count(&with_index(&disk, &index_of(&disk), Role::Store)),
+        expected
+    );
+}
+
+#[test]
+fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
+    let disk = SimFs::new();
+    let store = open(&disk, Role::Store);
+    store.write().lease_grant(3, 1000).unwrap();
+    store.write().put(key(1), "".into(), 3).unwrap();
+    store
+        .write()
+        .delete_raw(crate::schema::LEASE, crate::schema::lease_key(3));
+    store.close().unwrap();
+    drop(store);
+
+    let store = open(&disk, Role::Store);
+    assert!(has_checkpoint(&store));
+    let keys_only = RangeOptions {
+        keys_only: true,
+        ..RangeOptions::key(key(1))
+    };
+    let found = store.read().range(&keys_only).unwrap();
+    assert_eq!(found.pairs().unwrap()[0].lease, 3);
+    assert_eq!(store.lessor().lease_of(&key(1)), None);
+}

@@ -1,0 +1,194 @@
+//! What occupies the index file: the newest flushed tree, retired pages, and the records of checkpoints.
+
+use std::io;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Weak};
+
+use super::output::Output;
+use super::space::Space;
+use super::{Loaded, Pager, Pin};
+use crate::index::page::{Extent, Page, UNIT};
+
+/// A smaller file is not worth shrinking.
+const MIN_SPARSE_BYTES: u64 = 1 << 20;
+
+/// A flushed tree, as a checkpoint records it.
+#[derive(Clone, Debug)]
+pub(crate) struct SavedTree {
+    pub generation: u64,
+    pub root: Arc<Page>,
+    /// The record of the space that its pages occupy, and where that ends.
+    pub space: Extent,
+    pub end_bytes: u64,
+}
+
+#[derive(Debug)]
+pub(crate) struct Ledger {
+    space: Space,
+    /// The record from which `space` has yet to be read. Opening does not need it.
+    unread_space: Option<(Extent, u64)>,
+    generation: u64,
+    /// The root of the newest flush.
+    root: Option<Arc<Page>>,
+    retired: Vec<Retired>,
+    pins: Vec<Weak<Pin>>,
+    /// The extents that are not nodes.
+    records: Vec<Extent>,
+}
+
+/// A page that existed in the generations `birth..death`.
+#[derive(Debug)]
+struct Retired {
+    extent: Extent,
+    birth: u64,
+    death: u64,
+}
+
+impl Ledger {
+    pub(super) fn new() -> Self {
+        Self {
+            space: Space::new(),
+            unread_space: None,
+            generation: 0,
+            root: None,
+            retired: Vec::new(),
+            pins: Vec::new(),
+            records: Vec::new(),
+        }
+    }
+
+    /// Continues from a checkpoint, which consists of `tree` and `records`.
+    pub(crate) fn resume(&mut self, tree: &SavedTree, records: Vec<Extent>) {
+        self.unread_space = Some((tree.space, tree.end_bytes));
+        self.generation = tree.generation;
+        self.root = Some(Arc::clone(&tree.root));
+        self.records = records;
+    }
+
+    fn read_space(&mut self, pager: &Pager) -> Loaded<()> {
+        let Some((extent, end_bytes)) = self.unread_space else {
+            return Ok(());
+        };
+        let ends = self.records.iter().map(|record| record.units().end * UNIT);
+        pager.verified(pager.reaches(ends.fold(end_bytes, u64::max)).then_some(()))?;
+        self.space = pager.verified(Space::decode(&pager.read(extent)?, end_bytes))?;
+        for record in &self.records {
+            self.space.occupy(record.units());
+        }
+        self.space.rewind();
+        self.unread_space = None;
+        Ok(())
+    }
+
+    /// Pins the newest generation.
+    pub(crate) fn pin(&mut self, pager: &Arc<Pager>) -> Arc<Pin> {
+        let pin = Arc::new(Pin {
+            pager: Arc::clone(pager),
+            generation: self.generation,
+            is_outdated: AtomicBool::new(false),
+        });
+        self.pins.retain(|pin| pin.strong_count() > 0);
+        self.pins.push(Arc::downgrade(&pin));
+        pin
+    }
+
+    pub(in crate::index) fn root(&self) -> Option<Arc<Page>> {
+        self.root.clone()
+    }
+
+    pub(in crate::index) fn next_generation(&self) -> u64 {
+        self.generation + 1
+    }
+
+    pub(in crate::index) fn output<'a>(&'a mut self, pager: &'a Pager) -> io::Result<Output<'a>> {
+        let file = pager.writable(self)?;
+        self.read_space(pager)?;
+        Ok(Output::new(file, &mut self.space, pager.courtesy()))
+    }
+
+    /// Completes a flush. `replaced` has the extent and the birth of each page that the new tree lacks.
+    pub(in crate::index) fn advance(&mut self, root: Arc<Page>, replaced: Vec<(Extent, u64)>) {
+        self.generation += 1;
+        self.root = Some(root);
+        let death = self.generation;
+        let retired = replaced.into_iter().map(|(extent, birth)| Retired {
+            extent,
+            birth,
+            death,
+        });
+        self.retired.extend(retired);
+    }
+
+    /// Releases the retired pages that no pin protects, and shortens the file if they were at its end.
+    pub(crate) fn collect(&mut self, pager: &Pager) {
+        let pins = self.pins.iter().filter_map(Weak::upgrade);
+        let pinned: Vec<u64> = pins.map(|pin| pin.generation).collect();
+        let end_bytes = self.space.end_bytes();
+        self.retired.retain(|page| {
+            // Pins are in the order of their generations.
+            let first = pinned.partition_point(|generation| *generation < page.birth);
+            let is_pinned = pinned.get(first).is_some_and(|first| *first < page.death);
+            if !is_pinned {
+                self.space.release(page.extent.units());
+            }
+            is_pinned
+        });
+        self.retired.shrink_to(2 * self.retired.len());
+        self.space.rewind();
+        if self.space.end_bytes() < end_bytes
+            && let Ok(file) = pager.writable(self)
+        {
+            // A longer file only wastes space.
+            drop(file.set_len(self.space.end_bytes()));
+        }
+    }
+
+    /// Writes bytes that are not a node. They stay until [`keep_records`](Self::keep_records) omits them.
+    pub(crate) fn write_record(&mut self, pager: &Pager, bytes: &[u8]) -> io::Result<Extent> {
+        let mut output = self.output(pager)?;
+        let extent = output.add(bytes)?;
+        output.finish()?;
+        self.records.push(extent);
+        Ok(extent)
+    }
+
+    /// Releases all other records.
+    pub(crate) fn keep_records(&mut self, pager: &Pager, mut kept: Vec<Extent>) {
+        kept.sort_unstable();
+        self.records.retain(|record| {
+            let is_kept = kept.binary_search(record).is_ok();
+            if !is_kept {
+                self.space.release(record.units());
+            }
+            is_kept
+        });
+        self.collect(pager);
+    }
+
+    /// Records the space of the newest flushed tree.
+    pub(crate) fn save_tree(&mut self, pager: &Pager) -> io::Result<SavedTree> {
+        self.read_space(pager)?;
+        let mut space = self.space.clone();
+        let retired = self.retired.iter().map(|page| &page.extent);
+        for extent in retired.chain(&self.records) {
+            space.release(extent.units());
+        }
+        space.rewind();
+        Ok(SavedTree {
+            generation: self.generation,
+            root: self.root().ok_or(io::ErrorKind::NotFound)?,
+            space: self.write_record(pager, &space.encode())?,
+            end_bytes: space.end_bytes(),
+        })
+    }
+
+    pub(crate) fn used_bytes(&self) -> u64 {
+        self.space.used_bytes()
+    }
+
+    /// The bytes in use, if they are a small part of the file.
+    pub(crate) fn sparse_bytes(&self) -> Option<u64> {
+        let (used, end) = (self.used_bytes(), self.space.end_bytes());
+        (end >= MIN_SPARSE_BYTES && used < end / 4).then_some(used)
+    }
+}
