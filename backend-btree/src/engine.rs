@@ -341,7 +341,7 @@ impl BtreeEngine {
     /// The pages of a new commit: the old source, or a larger map when the file has outgrown it.
     fn pages_for(&self, old: &Pages, high_water: u64) -> Result<Pages> {
         let end = high_water * self.page_size;
-        let fits = self.file.as_real().is_none()
+        let fits = self.file.as_mappable().is_none()
             || !self.options.mmap
             || end == 0
             || old

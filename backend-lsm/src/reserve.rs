@@ -16,8 +16,6 @@ const PAGE_BYTES: u64 = 4 << 10;
 const MIN_BYTES: u64 = 16 << 10;
 /// Up to this size, the reserve is half of the store.
 const SMALL_BYTES: u64 = 256 << 10;
-/// `ENFILE` and `EMFILE`, on Linux and macOS.
-const OUT_OF_DESCRIPTORS: [i32; 2] = [23, 24];
 
 /// Whether creating or writing a file failed for lack of space. A failed sync does not count, because it leaves the
 /// contents of the disk unknown.
@@ -30,7 +28,7 @@ pub(crate) fn is_disk_full(error: &Error) -> bool {
 /// Whether an operation lacked space or file descriptors. The store undoes such an operation, and stays usable.
 pub(crate) fn is_shortage(error: &Error) -> bool {
     let lacks_descriptor = matches!(error.kind(), ErrorKind::Io { source, .. }
-        if source.raw_os_error().is_some_and(|code| OUT_OF_DESCRIPTORS.contains(&code)));
+        if varve_vfs::is_out_of_descriptors(source));
     lacks_descriptor || is_disk_full(error)
 }
 

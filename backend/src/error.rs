@@ -181,8 +181,8 @@ impl Error {
 
     /// Whether the disk, a quota or the supply of file descriptors was exhausted, which may be temporary.
     pub fn is_shortage(&self) -> bool {
-        /// `ENFILE` and `EMFILE` on every Unix. They have no `io::ErrorKind`.
-        const NO_DESCRIPTORS: [i32; 2] = [23, 24];
+        /// `ENFILE` and `EMFILE` on every Unix. They have no `io::ErrorKind`. On Windows, 23 reports a bad sector.
+        const NO_DESCRIPTORS: &[i32] = if cfg!(windows) { &[4] } else { &[23, 24] };
         let ErrorKind::Io { source, .. } = self.kind() else {
             return false;
         };

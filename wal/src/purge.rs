@@ -43,8 +43,14 @@ pub fn purge_at_most(fs: &DynFs, dir: &Path, keep: usize, limit: usize) -> Resul
             Err(e) => return Err(e),
         }
         fs.remove_file(&path).map_err(Error::io("remove", &path))?;
+        // Windows may remove the name only when the last handle is closed.
+        drop(file);
+        let is_gone = matches!(fs.exists(&path), Ok(false));
         fs.sync_dir(dir).map_err(Error::io("sync", dir))?;
         removed.push(path);
+        if !is_gone {
+            break;
+        }
     }
     Ok(removed)
 }

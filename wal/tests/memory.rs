@@ -1,4 +1,5 @@
 //! What a record claims costs no memory. A binary of its own: the peak that is measured is the process's.
+#![cfg(target_os = "linux")]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 use std::path::Path;
 

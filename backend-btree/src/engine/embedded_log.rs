@@ -1,10 +1,9 @@
 //! Finds the log that `varve-mvcc`'s `Db` has left beside one of the file's names.
 use std::io;
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use varve_backend::{Bucket, Error, Result, Snapshot as _};
-use varve_vfs::{Metadata, parent_dir};
+use varve_vfs::{FileStat, Metadata, parent_dir};
 
 use super::sidecar::beside;
 use super::{BtreeEngine, recovery};
@@ -47,10 +46,9 @@ fn metadata(engine: &BtreeEngine, path: &Path) -> Result<Option<Metadata>> {
 }
 
 fn has_hard_links(engine: &BtreeEngine) -> Result<bool> {
-    let found = engine.file.as_real().map(std::fs::File::metadata);
-    let found = found.transpose();
+    let found = FileStat::of(&*engine.file);
     let found = found.map_err(|error| Error::io("stat", &engine.path, error))?;
-    Ok(found.is_some_and(|found| found.nlink() > 1))
+    Ok(found.is_some_and(|found| found.links > 1))
 }
 
 /// `Db` writes with checksums, unlike etcd and exports. A server does too, but it stores a Raft index, and keeps a session

@@ -20,12 +20,11 @@
 //! file, not written to since, same branch pages (they name every page of the tree). Anything else, and any error, means
 //! walking. So a list that came back (its removal was not durable, a start was refused, another program had the directory
 //! meanwhile) is never believed unless it is true.
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use varve_backend::bbolt::Meta;
 use varve_backend::{Error, Result};
-use varve_vfs::{DynFs, File, HintFile, OpenOptions};
+use varve_vfs::{DynFs, File, FileStat, HintFile, OpenOptions};
 
 use super::{BtreeEngine, Writer};
 use crate::freelist::{FreeList, Run};
@@ -56,18 +55,10 @@ fn about(file: &dyn File, meta: &Meta, pages: &Pages) -> Result<Vec<u8>> {
 
 /// Which file it is, when it was last written to, and its length, as far as the file system says so.
 fn identity(file: &dyn File) -> std::io::Result<[[u8; 8]; 3]> {
-    let (mut inode, mut changed) = (0, 0);
-    if let Some(real) = file.as_real() {
-        let meta = real.metadata()?;
-        inode = meta.ino();
-        changed = meta
-            .mtime()
-            .wrapping_mul(1_000_000_000)
-            .wrapping_add(meta.mtime_nsec());
-    }
+    let found = FileStat::of(file)?.unwrap_or_default();
     Ok([
-        inode.to_le_bytes(),
-        changed.to_le_bytes(),
+        found.inode.to_le_bytes(),
+        found.modified_ns.to_le_bytes(),
         file.len()?.to_le_bytes(),
     ])
 }

@@ -164,7 +164,7 @@ fn a_damaged_or_stale_checksum_file_raises_no_alarm() {
 
 #[test]
 fn commits_and_rewrites_that_need_several_records_are_loaded() {
-    let fs = SimFs::new();
+    let fs = SimFs::windows();
     let assert_loads = || {
         let db = open(&fs).unwrap();
         assert!(db.sizes().total_bytes > 4096 * 512);

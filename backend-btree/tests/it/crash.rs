@@ -100,7 +100,7 @@ fn crash_everywhere(options: &BtreeOptions) {
     let operations = healthy.op_count();
     assert!(operations > 40, "a workload of {operations} operations");
     for op in 0..operations {
-        let fs = SimFs::new();
+        let fs = SimFs::for_seed(op);
         fs.fail_at(op, Fault::Crash);
         let (acknowledged, _, db) = work(&fs, options);
         for (image, how) in crash_images(&fs, 6) {
@@ -149,7 +149,7 @@ fn fail_everywhere(options: &BtreeOptions) {
     drop(work(&healthy, options));
     for op in 0..healthy.op_count() {
         for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite] {
-            let fs = SimFs::new();
+            let fs = SimFs::for_seed(op);
             fs.fail_at(op, fault);
             let (acknowledged, well, db) = work(&fs, options);
             let what = format!("operation {op}, {fault:?}");

@@ -1,14 +1,13 @@
 //! Lookups verify only the elements that they use, and still never return corrupt or stale data.
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
 use varve_backend::bbolt::{BRANCH, BranchElement, ELEMENT_LEN, HEADER_LEN, LEAF, PageHeader};
 use varve_backend::{Batch, Engine, Result, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_vfs::{File, OpenOptions};
 
 use crate::common::{KEY, Numbers, content, real, revision, small_pages};
 
@@ -19,7 +18,7 @@ type Rows = BTreeMap<Bytes, Bytes>;
 /// An open, memory-mapped database, and a second handle for corrupting it.
 struct Fixture {
     db: BtreeEngine,
-    file: File,
+    file: Box<dyn File>,
     _dir: tempfile::TempDir,
 }
 
@@ -32,7 +31,7 @@ impl Fixture {
             ..small_pages()
         };
         let db = BtreeEngine::open_with_checksums(real(), &path, options).unwrap();
-        let file = File::options().read(true).write(true).open(path).unwrap();
+        let file = real().open(&path, OpenOptions::read_write()).unwrap();
         Self {
             db,
             file,

@@ -45,7 +45,7 @@ fn run(seed: u64, commits: u64, options: &BtreeOptions) {
     let (fs, path) = if options.mmap {
         (real(), dir.path().join("db"))
     } else {
-        (SimFs::new().shared(), "/db".into())
+        (SimFs::for_seed(seed).shared(), "/db".into())
     };
     let mut numbers = Numbers(seed | 1);
     let model = MemoryEngine::new();

@@ -37,7 +37,7 @@ fn opened(fs: &SimFs, path: &str, options: &LsmOptions) -> Content {
 fn a_crash_at_any_operation_leaves_a_whole_copy_or_none() {
     for has_links in [true, false] {
         for op in 0.. {
-            let fs = SimFs::new();
+            let fs = SimFs::for_seed(op);
             let db = filled(&fs);
             let want = shown(&db);
             if !has_links {

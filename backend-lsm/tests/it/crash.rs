@@ -177,7 +177,7 @@ pub(crate) fn crash_everywhere(options: &LsmOptions, seeds: u64) -> Result<(), S
     let operations = healthy.op_count();
     assert!(operations > 150, "a workload of {operations} operations");
     for op in 0..operations {
-        let fs = SimFs::new();
+        let fs = SimFs::for_seed(op);
         fs.fail_at(op, Fault::Crash);
         let (acknowledged, _, db) = work(&fs, options);
         for (image, how) in crash_images(&fs, seeds) {
@@ -202,7 +202,7 @@ fn a_failed_operation_loses_no_commit() {
     drop(work(&healthy, &options));
     for op in 0..healthy.op_count() {
         for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite] {
-            let fs = SimFs::new();
+            let fs = SimFs::for_seed(op);
             fs.fail_at(op, fault);
             let (acknowledged, well, db) = work(&fs, &options);
             let what = format!("operation {op}, {fault:?}");
@@ -255,7 +255,7 @@ fn a_crash_in_a_large_commit_leaves_all_of_it_or_nothing() {
         all.get(KEY.as_bytes()).map_or(0, BTreeMap::len)
     };
     for op in 0.. {
-        let fs = SimFs::new();
+        let fs = SimFs::for_seed(op);
         let db = LsmEngine::open(fs.shared(), DB, options.clone()).unwrap();
         db.commit(&revisions(0, 20, 60)).unwrap();
         fs.fail_at(fs.op_count() + op, Fault::Crash);

@@ -178,7 +178,7 @@ fn agree_with(open: &dyn Fn() -> LsmEngine, seed: u64, operations: u64) {
 #[test]
 fn random_commits_agree_with_the_model_through_positioned_reads() {
     for seed in 1..5 {
-        let fs = SimFs::new().shared();
+        let fs = SimFs::for_seed(seed).shared();
         agree(&fs, "/db".as_ref(), &tiny(), seed, operations(15_000));
     }
 }

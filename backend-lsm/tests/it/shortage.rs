@@ -14,7 +14,7 @@ use varve_vfs::{
 use crate::common::{KEY, content, open, revision, revisions};
 use crate::crash::{self, DB, Step};
 
-const EMFILE: i32 = 24;
+const EMFILE: i32 = if cfg!(windows) { 4 } else { 24 };
 
 /// Fails a range of the calls that need space, or of those that need a descriptor.
 #[derive(Clone, Debug)]

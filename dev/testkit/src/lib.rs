@@ -8,26 +8,32 @@
 //! a test that needs anything outside this repository with `#[ignore = "needs ..."]`.
 #![forbid(unsafe_code)]
 
+#[cfg(target_os = "linux")]
 mod address;
 mod http;
 mod isolate;
 mod member;
 mod mutate;
 mod permit;
+#[cfg(unix)]
 mod process;
+#[cfg(target_os = "linux")]
 mod sample;
 mod wait;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+#[cfg(target_os = "linux")]
 pub use address::{CLIENT_PORT, PEER_PORT, loopback_address, try_loopback_address};
 pub use http::{HttpRequest, HttpResponse};
 pub use isolate::in_separate_process;
 pub use member::{is_healthy, member_args};
 pub use mutate::mutations;
 pub use permit::ClusterPermit;
+#[cfg(unix)]
 pub use process::{Process, Signal};
+#[cfg(target_os = "linux")]
 pub use sample::EtcdSample;
 pub use wait::{TIMEOUT, try_wait_for, wait_for};
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 
-use varve_vfs::parent_dir;
+use varve_vfs::{FileStat, parent_dir};
 
 use crate::error::{Error, Result};
 
@@ -69,10 +69,9 @@ fn owners<'a>(names: &'a [PathBuf], extensions: &[&str]) -> Result<Vec<&'a PathB
 
 /// Whether a file has other hard links, which cannot be followed.
 pub(super) fn has_other_names(fs: &dyn varve_vfs::Fs, file: &Path) -> bool {
-    use std::os::unix::fs::MetadataExt as _;
     // Only the real file system has a working directory.
-    let metadata = fs.working_dir().map(|dir| dir.join(file).metadata());
-    metadata.is_some_and(|found| found.is_ok_and(|found| found.nlink() > 1))
+    let metadata = fs.working_dir().map(|dir| FileStat::at(&dir.join(file)));
+    metadata.is_some_and(|found| found.is_ok_and(|found| found.links > 1))
 }
 
 /// The target may be on a volume that is not mounted yet.

@@ -149,7 +149,7 @@ fn operations() -> u64 {
 fn after_a_crash_at_any_operation_the_store_is_as_a_transaction_left_it() {
     let count = operations();
     for op in 0..count {
-        let fs = SimFs::new();
+        let fs = SimFs::for_seed(op);
         fs.fail_at(op, Fault::Crash);
         let durable = work(&fs);
         for rule in CrashRule::ALL {
@@ -167,7 +167,7 @@ fn after_a_crash_at_any_operation_the_store_is_as_a_transaction_left_it() {
 fn after_a_failed_operation_the_store_refuses_and_loses_nothing_it_confirmed() {
     let count = operations();
     for op in 0..count {
-        let fs = SimFs::new();
+        let fs = SimFs::for_seed(op);
         fs.fail_at(op, Fault::Eio);
         let durable = work(&fs);
         fs.heal();

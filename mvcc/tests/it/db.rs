@@ -13,6 +13,7 @@ mod iterators;
 mod keyspaces;
 mod lifecycle;
 mod lineage;
+#[cfg(unix)]
 mod links;
 mod log;
 mod model;

@@ -33,7 +33,7 @@ pub(crate) fn recorded(snapshots: &[Snapshot]) -> Vec<walpb::Snapshot> {
 }
 
 pub(crate) fn fresh() -> (SimFs, Snapshotter) {
-    let sim = SimFs::new();
+    let sim = SimFs::windows();
     sim.create_dir_all(Path::new(DIR), 0o700).unwrap();
     sim.sync_everything();
     let snapshotter = Snapshotter::new(sim.shared(), DIR);

@@ -77,7 +77,7 @@ fn live(sim: &SimFs, told: &mut Told) -> Result<()> {
 #[test]
 fn whatever_was_durable_survives_a_crash_at_any_operation_and_the_rest_is_whole_or_gone() {
     for k in 0.. {
-        let sim = SimFs::new();
+        let sim = SimFs::for_seed(k);
         let mut told = Told::default();
         sim.fail_at(k, Fault::Crash);
         let outcome = live(&sim, &mut told);
@@ -98,7 +98,7 @@ fn whatever_was_durable_survives_a_crash_at_any_operation_and_the_rest_is_whole_
 fn no_failed_operation_of_a_life_loses_what_was_durable() {
     for fault in [Fault::Eio, Fault::Enospc, Fault::ShortWrite] {
         for k in 0.. {
-            let sim = SimFs::new();
+            let sim = SimFs::for_seed(k);
             let mut told = Told::default();
             sim.fail_at(k, fault);
             let outcome = live(&sim, &mut told);
@@ -124,7 +124,7 @@ fn no_failed_operation_of_a_life_loses_what_was_durable() {
 
 #[test]
 fn a_repair_survives_a_crash_at_any_of_its_operations() {
-    let sim = SimFs::new();
+    let sim = SimFs::windows();
     let mut log = Wal::create(&sim.shared(), dir(), METADATA, options()).unwrap();
     log.save(Some(&state(1, 1)), &[entry(1, 1, 100)], true)
         .unwrap();
@@ -263,10 +263,10 @@ proptest! {
         at in any::<proptest::sample::Index>(),
         seed: u64,
     ) {
-        let calm = SimFs::new();
+        let calm = SimFs::for_seed(seed);
         live_randomly(&calm, &mut Told::default(), &steps).unwrap();
         let crash_at = at.index(usize::try_from(calm.op_count()).unwrap()) as u64;
-        let sim = SimFs::new();
+        let sim = SimFs::for_seed(seed);
         let mut told = Told::default();
         sim.fail_at(crash_at, Fault::Crash);
         live_randomly(&sim, &mut told, &steps).unwrap_err();

@@ -26,7 +26,7 @@ fn after_any_failed_operation_an_appender_refuses_everything_and_keeps_what_it_p
     for fault in [Fault::Eio, Fault::Enospc] {
         let mut failures = 0;
         for k in 0.. {
-            let sim = SimFs::new();
+            let sim = SimFs::for_seed(k);
             let mut log = create(&sim).unwrap();
             sim.fail_at(sim.op_count() + k, fault);
             let (saved, outcome) = save_all(&mut log);
@@ -84,7 +84,7 @@ fn a_short_write_is_carried_on() {
 fn a_failed_creation_leaves_the_place_free_for_another() {
     for fault in [Fault::Eio, Fault::Enospc] {
         for k in 0.. {
-            let sim = SimFs::new();
+            let sim = SimFs::for_seed(k);
             sim.fail_at(k, fault);
             if create(&sim).is_ok() {
                 assert!(k >= 9, "{k}");

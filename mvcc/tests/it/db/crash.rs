@@ -113,7 +113,7 @@ fn verify(crashed: &Fixture, rule: CrashRule, seed: u64, durable: i64) {
 }
 
 fn fail_each_operation(engine: EngineKind, fault: Fault, rules: &[CrashRule]) {
-    fail_operations(|_| Fixture::new(engine), fault, |_| rules, 1);
+    fail_operations(|n| Fixture::for_seed(engine, n), fault, |_| rules, 1);
 }
 
 /// `fixture` and `rules` receive the number of the operation that fails.
@@ -184,7 +184,7 @@ fn a_database_is_durable_after_its_first_creation_failed() {
             .unwrap();
         let db = undisturbed.open();
         for operation in 0..undisturbed.disk.op_count() {
-            let fixture = Fixture::new(engine);
+            let fixture = Fixture::for_seed(engine, operation);
             fixture
                 .disk
                 .shared()

@@ -143,6 +143,7 @@ fn an_emptied_or_deleted_file_does_not_open_as_a_new_database() {
 }
 
 #[test]
+#[cfg(unix)]
 fn a_members_files_open_only_for_reading() {
     let dir = tempfile::tempdir().unwrap();
     let (snap, link) = (dir.path().join("node/member/snap"), dir.path().join("link"));
@@ -348,12 +349,15 @@ fn a_relative_path_survives_a_change_of_directory() {
         }
 
         // Links are checked even without a working directory.
-        std::os::unix::fs::symlink("missing", "link").unwrap();
-        std::fs::create_dir("deleted").unwrap();
-        std::env::set_current_dir("deleted").unwrap();
-        std::fs::remove_dir(home.join("deleted")).unwrap();
-        let error = Db::open(home.join("link")).unwrap_err();
-        assert!(error.to_string().contains("it links to"), "{error}");
+        #[cfg(unix)]
+        {
+            std::os::unix::fs::symlink("missing", "link").unwrap();
+            std::fs::create_dir("deleted").unwrap();
+            std::env::set_current_dir("deleted").unwrap();
+            std::fs::remove_dir(home.join("deleted")).unwrap();
+            let error = Db::open(home.join("link")).unwrap_err();
+            assert!(error.to_string().contains("it links to"), "{error}");
+        }
     }
 }
 

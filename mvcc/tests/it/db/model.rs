@@ -372,7 +372,7 @@ fn run(engine: EngineKind, seed: u64) -> usize {
 fn run_steps(engine: EngineKind, seed: u64, progress: &Sender<()>) -> usize {
     println!("{engine}, seed {seed}");
     let rng = &mut Rng::with_seed(seed);
-    let fixture = Fixture::new(engine).paging(seed % 3 == 2);
+    let fixture = Fixture::for_seed(engine, seed).paging(seed % 3 == 2);
     let open = |rng: &mut Rng| -> (Db, Watcher) {
         let db = fixture
             .options()

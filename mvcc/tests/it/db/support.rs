@@ -35,7 +35,9 @@ impl Descriptors {
 
     fn acquire(&self) -> io::Result<()> {
         if self.0.load(Ordering::SeqCst) {
-            return Err(rustix::io::Errno::MFILE.into());
+            // `ERROR_TOO_MANY_OPEN_FILES` or `EMFILE`.
+            let code = if cfg!(windows) { 4 } else { 24 };
+            return Err(io::Error::from_raw_os_error(code));
         }
         Ok(())
     }
@@ -53,8 +55,13 @@ impl FsHooks for Descriptors {
 
 impl Fixture {
     pub(super) fn new(engine: EngineKind) -> Self {
+        Self::for_seed(engine, 0)
+    }
+
+    /// Odd seeds get Windows' rules.
+    pub(super) fn for_seed(engine: EngineKind, seed: u64) -> Self {
         Self {
-            disk: SimFs::new(),
+            disk: SimFs::for_seed(seed),
             clock: Arc::default(),
             engine,
             descriptors: Descriptors::default(),
