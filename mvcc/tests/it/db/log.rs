@@ -102,6 +102,7 @@ fn an_emptied_segment_is_not_taken_for_a_torn_one() {
     file.set_len(0).unwrap();
     assert!(open().unwrap_err().is_corruption());
     // A crash during the log's creation leaves it without a segment.
+    drop(file);
     disk.remove_file(&path).unwrap();
     open().unwrap();
 }
