@@ -304,6 +304,7 @@ fn a_real_file_written_to_in_place_is_walked() {
 
 /// A received database takes the name while the old file is still open: what closes then is not it.
 #[test]
+#[cfg(unix)]
 fn a_file_that_lost_its_name_leaves_no_sidecar() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (path, side) = (dir.path().join("db"), dir.path().join("db.freelist"));

@@ -483,6 +483,8 @@ impl Opening<'_> {
             match self.fs.remove_file(&path) {
                 // Making a new store has removed or renamed some.
                 Err(e) if e.kind() == std::io::ErrorKind::NotFound => {}
+                // Windows still lists a deleted file that a snapshot has open. The next open tries again.
+                Err(e) if e.kind() == std::io::ErrorKind::PermissionDenied => {}
                 removed => removed.map_err(|e| Error::io("remove", &path, e))?,
             }
         }

@@ -13,7 +13,6 @@ mod iterators;
 mod keyspaces;
 mod lifecycle;
 mod lineage;
-#[cfg(unix)]
 mod links;
 mod log;
 mod model;

@@ -149,18 +149,16 @@ impl Names {
     }
 }
 
-/// The names of a path below the root; `.` is dropped, `..` and names that are not UTF-8 are refused.
+/// The names of a path below the root; `.` and a drive letter are dropped, `..` and names that are not UTF-8 are refused.
 pub(super) fn components(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for part in path.components() {
         match part {
-            Component::RootDir | Component::CurDir => {}
+            Component::Prefix(_) | Component::RootDir | Component::CurDir => {}
             Component::Normal(name) => {
                 names.push(name.to_str().ok_or(io::ErrorKind::InvalidInput)?.to_owned());
             }
-            Component::ParentDir | Component::Prefix(_) => {
-                return Err(io::ErrorKind::InvalidInput.into());
-            }
+            Component::ParentDir => return Err(io::ErrorKind::InvalidInput.into()),
         }
     }
     Ok(names)

@@ -197,10 +197,18 @@ fn segments_of_another_member_are_refused() {
 
 #[test]
 fn a_purge_cut_short_by_a_crash_leaves_no_hole() {
+    crash_during_purge(SimFs::new, false);
+    crash_during_purge(SimFs::windows, false);
+    crash_during_purge(SimFs::windows, true);
+}
+
+fn crash_during_purge(new_disk: fn() -> SimFs, has_reader: bool) {
     for k in 0.. {
-        let sim = SimFs::new();
+        let sim = new_disk();
         let mut log = filled(&sim, 30);
         log.release_to(30).unwrap();
+        let oldest = SegmentName::FIRST.path_in(dir());
+        let _reader = has_reader.then(|| sim.open(&oldest, OpenOptions::read_only()).unwrap());
         sim.fail_at(sim.op_count() + k, varve_vfs::Fault::Crash);
         let outcome = purge(&sim.shared(), dir(), 2);
         for rule in CrashRule::ALL {

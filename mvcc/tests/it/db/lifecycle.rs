@@ -73,7 +73,10 @@ fn unsuitable_paths_are_rejected_and_left_unchanged() {
     let notes = dir.path().join("notes.txt");
     std::fs::write(&notes, "not a database").unwrap();
     assert!(error(&notes).contains("notes.txt"));
-    assert!(error(&notes.join("below")).starts_with("failed to stat"));
+    // Windows reports a path below a file as missing.
+    let verb = if cfg!(windows) { "create" } else { "stat" };
+    let below = error(&notes.join("below"));
+    assert!(below.starts_with(&format!("failed to {verb}")), "{below}");
     assert_eq!(std::fs::read(&notes).unwrap(), b"not a database");
 
     std::fs::create_dir(dir.path().join("member")).unwrap();

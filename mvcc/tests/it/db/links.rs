@@ -1,4 +1,5 @@
 //! B+tree files that are reached through links.
+#![cfg(unix)]
 
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
