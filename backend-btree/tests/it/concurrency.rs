@@ -60,6 +60,7 @@ fn snapshots_stay_whole_while_commits_reuse_pages() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs a memory map")]
 fn values_outlive_snapshot_and_engine() {
     let dir = tempfile::tempdir().unwrap();
     let db = open(&real(), &dir.path().join("db"), small_pages());

@@ -155,6 +155,7 @@ fn a_flip_in_any_byte_of_a_leaf_is_never_served() {
 }
 
 #[test]
+#[cfg_attr(windows, ignore = "needs a memory map")]
 fn a_first_lookup_verifies_only_the_pages_of_its_row() {
     // The checksums come from a commit's record, or are computed from the tree and stored by a rewrite of the log.
     for is_computed in [false, true] {

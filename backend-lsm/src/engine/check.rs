@@ -83,10 +83,20 @@ impl LsmEngine {
             let mut logs = writer.closed_logs.iter().chain(&writer.log);
             logs.any(|log| log.number() == number)
         };
+        // Windows still lists a deleted file that a snapshot has open, but cannot open it again.
+        let is_deleted = |name: &str| {
+            let options = varve_vfs::OpenOptions::read_only();
+            let opened = store.fs.open(&store.dir.join(name), options);
+            opened.is_err_and(|error| {
+                use std::io::ErrorKind::{NotFound, PermissionDenied};
+                matches!(error.kind(), NotFound | PermissionDenied)
+            })
+        };
         for name in names {
             if let Some((number, _)) = parse_name(&name)
                 && !keeper.knows(number)
                 && !is_log(number)
+                && !is_deleted(&name)
             {
                 let (expected, found) = ("a file listed in the manifest", "an unlisted file");
                 report.add(corrupt(&store.dir.join(name), 0, "file", expected, found));
