@@ -4,6 +4,7 @@
 //! dials must not ask whose certificate it is ([`TlsFiles::skip_server_verification`]).
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write as _};
+#[cfg(unix)]
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
@@ -20,6 +21,7 @@ const YEAR: Duration = Duration::from_hours(24 * 365);
 /// Certificates end with the year 9999 at the latest.
 const MAX_YEARS: u32 = 1000;
 /// Permission bits of directories, certificates and keys.
+#[cfg(unix)]
 const DIR_MODE: u32 = 0o700;
 const CERT_MODE: u32 = 0o644;
 const KEY_MODE: u32 = 0o600;
@@ -33,9 +35,11 @@ pub fn self_signed(dir: &Path, hosts: &[String], years: u32) -> Result<TlsFiles,
     let dir = std::path::absolute(dir).map_err(|e| unwritable(dir, e))?;
     let (cert, key) = (dir.join("cert.pem"), dir.join("key.pem"));
     if !(cert.exists() && key.exists()) {
-        DirBuilder::new()
+        let mut builder = DirBuilder::new();
+        #[cfg(unix)]
+        builder.mode(DIR_MODE);
+        builder
             .recursive(true)
-            .mode(DIR_MODE)
             .create(&dir)
             .map_err(|e| unwritable(&dir, e))?;
         let (certificate, private) = make(hosts, years).map_err(TlsError::Make)?;
@@ -83,11 +87,16 @@ fn make(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> 
 fn write(path: &Path, text: &str, mode: u32) -> Result<(), TlsError> {
     let unfinished = path.with_extension("tmp");
     let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new()
+        let mut options = OpenOptions::new();
+        #[cfg(unix)]
+        options.mode(mode);
+        // Elsewhere, the file inherits the directory's access control list.
+        #[cfg(not(unix))]
+        let _ = mode;
+        let mut file = options
             .write(true)
             .create(true)
             .truncate(true)
-            .mode(mode)
             .open(&unfinished)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;

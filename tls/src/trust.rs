@@ -59,10 +59,12 @@ impl Roots {
         let variable = |name| env::var_os(name).filter(|value| !value.is_empty());
         let bundle = match variable("SSL_CERT_FILE") {
             Some(path) => fs::read(path).ok(),
-            None => SYSTEM_FILES.iter().find_map(|path| fs::read(path).ok()),
+            None if cfg!(unix) => SYSTEM_FILES.iter().find_map(|path| fs::read(path).ok()),
+            // On Windows, any user can create these paths.
+            None => None,
         };
-        let dirs = variable("SSL_CERT_DIR").unwrap_or_else(|| SYSTEM_DIRS.into());
-        let entries = env::split_paths(&dirs)
+        let dirs = variable("SSL_CERT_DIR").or_else(|| cfg!(unix).then(|| SYSTEM_DIRS.into()));
+        let entries = (dirs.iter().flat_map(env::split_paths))
             .flat_map(fs::read_dir)
             .flatten()
             .flatten();

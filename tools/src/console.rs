@@ -133,7 +133,9 @@ pub(crate) fn report(who: &str, error: &anyhow::Error, code: u8) -> u8 {
 /// By the habits of <https://no-color.org> and of terminals that cannot.
 pub(crate) fn terminal_shows_colours() -> bool {
     let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
-    !set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
+    // The classic Windows console prints escape sequences literally.
+    let default = cfg!(unix) || set("WT_SESSION");
+    !set("NO_COLOR") && std::env::var_os("TERM").map_or(default, |term| term != "dumb")
 }
 
 pub(crate) fn is_broken_pipe(error: &anyhow::Error) -> bool {

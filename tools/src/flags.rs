@@ -15,7 +15,6 @@ pub(crate) mod values;
 use std::any::TypeId;
 use std::ffi::{OsStr, OsString};
 use std::io::Write as _;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::PathBuf;
 
 use clap::error::ErrorKind;
@@ -46,6 +45,17 @@ pub(crate) fn parse<T: Parser>(
 /// Like [`parse`], without the program name.
 pub(crate) fn parse_args<T: Parser>(syntax: Syntax, args: Vec<OsString>) -> Result<T, Error> {
     T::from_arg_matches(&Invocation::split(&T::command(), syntax, args)?.matches()?)
+}
+
+/// Converts a part of an argument back from bytes.
+fn os_str(bytes: &[u8]) -> Result<&OsStr, Error> {
+    #[cfg(unix)]
+    let text = Ok(std::os::unix::ffi::OsStrExt::from_bytes(bytes));
+    #[cfg(not(unix))]
+    let text = std::str::from_utf8(bytes).map(OsStr::new);
+    text.map_err(|_: std::str::Utf8Error| {
+        invalid(format!("{} is not valid Unicode", go_quoted(bytes)))
+    })
 }
 
 /// A command line split into command, flags and operands.
@@ -82,7 +92,7 @@ impl<'a> Invocation<'a> {
         let mut fallback = None;
         let mut rest = args.iter();
         while let Some(arg) = rest.next() {
-            let result = match arg.as_bytes() {
+            let result = match arg.as_encoded_bytes() {
                 b"--" => {
                     this.operands.push(arg.clone());
                     this.operands.extend(rest.cloned());
@@ -121,7 +131,7 @@ impl<'a> Invocation<'a> {
     ) -> Result<(), Error> {
         let mut parts = text.splitn(2, |byte| *byte == b'=');
         let name = String::from_utf8_lossy(parts.next().unwrap_or_default());
-        let inline = parts.next().map(OsStr::from_bytes);
+        let inline = parts.next().map(os_str).transpose()?;
         let Some(flag) = self.path.long(&name) else {
             let builtin = match &*name {
                 "help" => "--help",
@@ -153,14 +163,14 @@ impl<'a> Invocation<'a> {
             let location = format!("'{letter}' in -{}", String::from_utf8_lossy(letters));
             match (self.path.short(letter), tail) {
                 (Some(flag), [b'=', value @ ..]) if !value.is_empty() => {
-                    return self.set(flag, OsStr::from_bytes(value));
+                    return self.set(flag, os_str(value)?);
                 }
                 (Some(flag), _) if is_switch(flag) => self.set(flag, OsStr::new("true"))?,
                 (Some(flag), []) => {
                     let missing = || invalid(format!("flag needs an argument: {location}"));
                     return self.set(flag, rest.next().ok_or_else(missing)?);
                 }
-                (Some(flag), value) => return self.set(flag, OsStr::from_bytes(value)),
+                (Some(flag), value) => return self.set(flag, os_str(value)?),
                 (None, _) if letter == 'h' => self.builtin = Some("-h"),
                 (None, _) if letter == 'V' && self.path.leaf().get_version().is_some() => {
                     self.builtin = Some("-V");
@@ -179,7 +189,7 @@ impl<'a> Invocation<'a> {
     pub(crate) fn set(&mut self, flag: &'a Arg, value: &OsStr) -> Result<(), Error> {
         let values = canonical(flag, value).map_err(|cause| {
             let (value, name) = (
-                go_quoted(value.as_bytes()),
+                go_quoted(value.as_encoded_bytes()),
                 flag.get_long().unwrap_or_default(),
             );
             invalid(format!(
@@ -235,7 +245,7 @@ impl<'a> Invocation<'a> {
         // `--force false` sets the switch, which is the opposite of what the user meant.
         if self.path.ignores_operands() && !self.operands.iter().any(|operand| operand == "false") {
             for operand in self.operands.iter().filter(|operand| *operand != "--") {
-                let operand = go_quoted(operand.as_bytes());
+                let operand = go_quoted(operand.as_encoded_bytes());
                 writeln!(
                     std::io::stderr(),
                     "Warning: ignoring unexpected argument {operand}"

@@ -6,7 +6,6 @@ use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::UnixStream;
 use varve_tls::{ClientTls, TlsFiles};
 use varve_wire::Keepalive;
 
@@ -111,14 +110,14 @@ impl Dialer {
                 self.secure(tls, host, stream).await
             }
             Place::Unix(path) => {
-                let stream = UnixStream::connect(path).await?;
+                let stream = varve_rpc::connect_unix(path.as_ref()).await?;
                 let name = socket_host(path);
                 let named = self.secure(tls, name, stream).await;
                 if named.is_ok() || tls.is_none() || name == LOCALHOST {
                     return named;
                 }
                 // A certificate for the local host is also valid for its sockets.
-                let stream = UnixStream::connect(path).await?;
+                let stream = varve_rpc::connect_unix(path.as_ref()).await?;
                 self.secure(tls, LOCALHOST, stream).await.or(named)
             }
             Place::InProcess => match &self.in_process {

@@ -1,6 +1,7 @@
 //! TCP connections to a host with several addresses, some of which may not respond (Happy Eyeballs, RFC 8305).
 use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
 use std::time::Duration;
 
 use tokio::net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host};
@@ -8,6 +9,19 @@ use tokio::task::JoinSet;
 
 /// The head start of each attempt.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Connects to a Unix socket.
+#[cfg(unix)]
+pub async fn connect_unix(path: &Path) -> io::Result<tokio::net::UnixStream> {
+    tokio::net::UnixStream::connect(path).await
+}
+
+/// Fails, because tokio has no Unix sockets on this system.
+#[cfg(not(unix))]
+pub fn connect_unix(_: &Path) -> std::future::Ready<io::Result<TcpStream>> {
+    let text = "Unix sockets are not supported on this system; use an http or https URL";
+    std::future::ready(Err(io::Error::new(io::ErrorKind::Unsupported, text)))
+}
 
 /// Connects to the first address of `target` that accepts, from the local address `from` if there is one.
 ///

@@ -23,6 +23,8 @@ mod keepalive;
 
 pub use deadline::DeadlineIo;
 pub use dial::connect_tcp;
+#[doc(hidden)]
+pub use dial::connect_unix;
 pub use keepalive::KeepaliveTimer;
 pub use varve_proto::rpc::{Code, Kind, Method, RpcError, Status};
 

@@ -52,10 +52,14 @@ fn listen_on(address: SocketAddr, reuse_port: bool) -> io::Result<(TcpListener, 
         Type::STREAM,
         Some(Protocol::TCP),
     )?;
-    // As Go's listeners: a port is free again at once after a restart.
+    // As Go's listeners: a port is free again at once after a restart. On Windows, the option would share it instead.
+    #[cfg(unix)]
     socket.set_reuse_address(true)?;
     if reuse_port {
+        #[cfg(unix)]
         socket.set_reuse_port(true)?;
+        #[cfg(not(unix))]
+        return Err(io::ErrorKind::Unsupported.into());
     }
     if address.is_ipv6() {
         socket.set_only_v6(!address.ip().is_unspecified())?;

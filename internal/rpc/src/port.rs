@@ -10,17 +10,23 @@
 
 use std::future::Future;
 use std::io;
+#[cfg(unix)]
 use std::mem::MaybeUninit;
 use std::net::SocketAddr;
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt as _;
+#[cfg(unix)]
 use std::path::{Path, PathBuf};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use socket2::{SockRef, TcpKeepalive};
+#[cfg(unix)]
 use tokio::io::Interest;
-use tokio::net::{TcpListener, TcpStream, UnixListener, UnixStream};
+use tokio::net::{TcpListener, TcpStream};
+#[cfg(unix)]
+use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use varve_tls::{ServerTls, TlsError};
@@ -49,10 +55,12 @@ pub struct Port {
 #[derive(Debug)]
 enum Socket {
     Tcp(TcpListener),
+    #[cfg(unix)]
     Unix(UnixSocket),
 }
 
 /// A socket of the file system, whose name goes with it.
+#[cfg(unix)]
 #[derive(Debug)]
 struct UnixSocket {
     listener: UnixListener,
@@ -61,11 +69,13 @@ struct UnixSocket {
     file_id: Option<(u64, u64)>,
 }
 
+#[cfg(unix)]
 fn file_id(path: &Path) -> Option<(u64, u64)> {
     let metadata = std::fs::symlink_metadata(path).ok()?;
     Some((metadata.dev(), metadata.ino()))
 }
 
+#[cfg(unix)]
 impl Drop for UnixSocket {
     fn drop(&mut self) {
         if file_id(&self.path) == self.file_id
@@ -99,6 +109,7 @@ impl From<TcpListener> for Port {
 
 impl Port {
     /// A port at a name of the file system, which is removed in the end.
+    #[cfg(unix)]
     pub fn unix(listener: UnixListener, path: PathBuf) -> Self {
         let file_id = file_id(&path);
         Self::new(Socket::Unix(UnixSocket {
@@ -201,6 +212,7 @@ pub(super) async fn stopped(mut stop: watch::Receiver<bool>) {
 /// What `accept` gives.
 enum Accepted {
     Tcp(TcpStream),
+    #[cfg(unix)]
     Unix(UnixStream),
 }
 
@@ -211,6 +223,7 @@ impl Socket {
                 let (stream, address) = listener.accept().await?;
                 Ok((Accepted::Tcp(stream), Some(address)))
             }
+            #[cfg(unix)]
             Self::Unix(socket) => {
                 let (stream, _) = socket.listener.accept().await?;
                 Ok((Accepted::Unix(stream), None))
@@ -247,6 +260,7 @@ impl Gate {
             }
             let stream = match stream {
                 Accepted::Tcp(stream) => Stream::Tcp(stream),
+                #[cfg(unix)]
                 Accepted::Unix(stream) => Stream::Other(Box::new(stream)),
             };
             return Some((stream, peer));
@@ -271,6 +285,7 @@ impl Gate {
         let readable = async {
             match stream {
                 Accepted::Tcp(stream) => first_byte(stream).await,
+                #[cfg(unix)]
                 Accepted::Unix(stream) => first_byte_of_unix(stream).await,
             }
         };
@@ -300,6 +315,7 @@ impl Gate {
                     let name = tls.common_name(&stream);
                     (Stream::Other(Box::new(stream)), name)
                 }
+                #[cfg(unix)]
                 Accepted::Unix(stream) => {
                     first_byte_of_unix(&stream).await?;
                     waiting.has_spoken();
@@ -345,6 +361,7 @@ async fn first_byte(stream: &TcpStream) -> io::Result<()> {
 }
 
 /// The same for a socket of the file system.
+#[cfg(unix)]
 async fn first_byte_of_unix(stream: &UnixStream) -> io::Result<()> {
     let peek = || SockRef::from(stream).peek(&mut [MaybeUninit::uninit()]);
     stream.async_io(Interest::READABLE, peek).await.map(drop)

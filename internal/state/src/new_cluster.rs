@@ -12,6 +12,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+#[cfg(unix)]
 use rustix::io::Errno;
 use varve_archive::Position;
 use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
@@ -192,12 +193,13 @@ fn lock(fs: &DynFs, dir: &Path) -> Result<Option<Box<dyn File>>, StartError> {
 
 /// NFS returns `EBADF` for an exclusive lock on a read-only descriptor, and `ENOLCK` if it has no lock manager.
 fn is_locking_unsupported(error: &std::io::Error) -> bool {
+    #[cfg(unix)]
+    if let Some(Errno::BADF | Errno::NOLCK) = Errno::from_io_error(error) {
+        return true;
+    }
     matches!(
         error.kind(),
         ErrorKind::Unsupported | ErrorKind::IsADirectory
-    ) || matches!(
-        Errno::from_io_error(error),
-        Some(Errno::BADF | Errno::NOLCK)
     )
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use varve_tls::ClientTls;
 
 use super::error::PeerError;
@@ -33,7 +33,7 @@ pub(crate) async fn dial(
     };
     let timed_out = |_| failed(io::ErrorKind::TimedOut.into());
     let secured = if let Some(path) = url.socket() {
-        let stream = tokio::time::timeout(timeout, UnixStream::connect(path)).await;
+        let stream = tokio::time::timeout(timeout, varve_rpc::connect_unix(&path)).await;
         let stream = stream.map_err(timed_out)?.map_err(failed)?;
         tokio::time::timeout(handshake_timeout, secure(url, tls, stream)).await
     } else {

@@ -1,5 +1,6 @@
 //! `varve-bench`: load and latency of an etcd-compatible server (see [`varve_tools::BenchCli`]).
 
+#[cfg(unix)]
 use std::io::Write;
 use std::process::ExitCode;
 
@@ -8,6 +9,7 @@ use std::process::ExitCode;
 #[global_allocator]
 static GLOBAL: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+#[cfg(unix)]
 fn main() -> ExitCode {
     varve_rpc::disable_nss_modules();
     let cli = varve_tools::BenchCli::parse_go_style(std::env::args_os())
@@ -22,4 +24,11 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
     }
+}
+
+#[cfg(not(unix))]
+fn main() -> ExitCode {
+    varve_tools::run_tool("varve-bench", |_| {
+        anyhow::bail!("this program runs only on Unix systems")
+    })
 }

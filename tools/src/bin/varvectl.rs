@@ -2,7 +2,15 @@
 
 use std::process::ExitCode;
 
+#[cfg(unix)]
 fn main() -> ExitCode {
     varve_rpc::disable_nss_modules();
     varve_tools::ctl(std::env::args_os().collect())
+}
+
+#[cfg(not(unix))]
+fn main() -> ExitCode {
+    varve_tools::run_tool("varvectl", |_| {
+        anyhow::bail!("this program runs only on Unix systems")
+    })
 }

@@ -2,7 +2,15 @@
 
 use std::process::ExitCode;
 
+#[cfg(unix)]
 fn main() -> ExitCode {
     varve_rpc::disable_nss_modules();
     varve_tools::utl()
+}
+
+#[cfg(not(unix))]
+fn main() -> ExitCode {
+    varve_tools::run_tool("varveutl", |_| {
+        anyhow::bail!("this program runs only on Unix systems")
+    })
 }

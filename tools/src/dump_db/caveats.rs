@@ -1,5 +1,4 @@
 //! Finds out whether a member or an embedded database would know more than an offline read of its database shows.
-use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use anyhow::{Result, bail};
@@ -65,7 +64,7 @@ impl DbFile {
                 .is_ok_and(|tree| tree.has_checksums().is_err())
         };
         !self.is_lsm()
-            && self.path.metadata().is_ok_and(|file| file.nlink() > 1)
+            && varve_vfs::FileStat::at(&self.path).is_ok_and(|file| file.links > 1)
             && !self.has_checksum_file()
             && lacks_checksums()
             && (has(recover::META_SESSION) || !has(schema::META_CONSISTENT_INDEX))

@@ -1,6 +1,5 @@
 //! `get` and `history`: look up keys without a running member.
 use std::collections::BTreeMap;
-use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
@@ -25,7 +24,7 @@ struct Selector {
 
 impl Selector {
     fn new(args: &Keys) -> Result<Self> {
-        let mut key = args.key.as_bytes().to_vec();
+        let mut key = args.key.as_encoded_bytes().to_vec();
         if args.hex {
             key = unhex(&key).with_context(|| {
                 let key = go_quoted(&key);

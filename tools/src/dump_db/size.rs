@@ -1,7 +1,6 @@
 //! `size`: the space that each key prefix uses, now and with its history.
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
 use serde_json::json;
@@ -30,7 +29,11 @@ struct Tally {
 }
 
 pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result<bool> {
-    let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
+    let prefix = args
+        .prefix
+        .as_deref()
+        .unwrap_or_default()
+        .as_encoded_bytes();
     let (mut tally, recovered) = recover::fold(db, |tally: &mut Tally, row| {
         if row.kv.key.starts_with(prefix) && !row.is_placeholder() {
             let bytes = row.kv.key.len() + row.kv.value.len();

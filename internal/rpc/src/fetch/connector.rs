@@ -13,7 +13,7 @@ use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::{TcpStream, UnixStream};
+use tokio::net::TcpStream;
 use tower_service::Service;
 use varve_tls::{ClientTls, TlsError, TlsFiles};
 
@@ -87,7 +87,7 @@ impl Connector {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let stream = if let Some(path) = self.unix_socket.or(named_socket) {
-            crate::Stream::other(UnixStream::connect(path).await?)
+            crate::Stream::other(crate::connect_unix(&path).await?)
         } else {
             let mut stream = match &self.via {
                 Some(proxy) => connect_tcp(&**proxy, None).await?,

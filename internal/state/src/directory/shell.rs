@@ -1,6 +1,5 @@
 //! Quoting for the commands that messages suggest.
 use std::fmt::Write as _;
-use std::os::unix::ffi::OsStrExt as _;
 use std::path::Path;
 
 /// Quotes a word. Unprintable bytes need `$'...'`, which bash and zsh support.
@@ -27,7 +26,7 @@ pub fn word(word: &[u8]) -> String {
 
 /// Quotes a path, so that it is taken for neither an option nor `tar`'s `HOST:FILE`.
 pub fn path(path: &Path) -> String {
-    let bytes = path.as_os_str().as_bytes();
+    let bytes = path.as_os_str().as_encoded_bytes();
     if bytes.starts_with(b"-") || (bytes.contains(&b':') && path.is_relative()) {
         return word(&[b"./", bytes].concat());
     }

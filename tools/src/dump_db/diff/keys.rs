@@ -1,6 +1,5 @@
 //! Compares the live keys of two databases, which may use different engines.
 use std::collections::BTreeSet;
-use std::os::unix::ffi::OsStrExt as _;
 
 use anyhow::Result;
 use serde_json::{Value as Json, json};
@@ -84,7 +83,11 @@ struct Side {
 
 impl Side {
     fn read(db: &DbFile, args: &Diff, console: &mut Console<'_>) -> Result<Self> {
-        let prefix = args.prefix.as_deref().unwrap_or_default().as_bytes();
+        let prefix = args
+            .prefix
+            .as_deref()
+            .unwrap_or_default()
+            .as_encoded_bytes();
         let (keys, recovered) = recover::fold(db, |keys: &mut Latest<_>, row| {
             let is_visible = args.rev == 0 || row.key.revision.main <= args.rev;
             if is_visible && row.kv.key.starts_with(prefix) {

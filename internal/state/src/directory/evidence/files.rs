@@ -1,10 +1,11 @@
 //! A member's files, and the evidence that needs neither the database nor the whole WAL.
 use std::io::{self, ErrorKind};
+#[cfg(unix)]
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
 use varve_snap::SnapName;
-use varve_vfs::{DynFs, OpenOptions};
+use varve_vfs::{DynFs, FileStat, OpenOptions};
 use varve_wal::WalOptions;
 
 use super::journal::Journal;
@@ -102,6 +103,7 @@ impl Files {
 
     /// Whether a program wrote `db` after a clean stop, and the file was then moved or copied into place, as after `bbolt
     /// surgery`. That keeps the token which ties the file to its checksums. A media error changes no timestamp.
+    #[cfg(unix)]
     pub fn is_edited(&self, database: &Database) -> bool {
         let metadata = |extension| {
             let path = database.path().with_extension(extension);
@@ -119,6 +121,12 @@ impl Files {
             && modified("sums") <= stopped
             && stopped < modified("")
             && modified("") < changed()
+    }
+
+    /// Only Unix reports when a file's metadata last changed.
+    #[cfg(not(unix))]
+    pub fn is_edited(&self, _: &Database) -> bool {
+        false
     }
 }
 
@@ -140,8 +148,7 @@ pub(crate) fn snapshot_files(fs: &DynFs, dir: &DataDir) -> Result<Vec<SnapName>,
 /// The device and inode, or `None` on a simulated disk.
 pub fn identify(fs: &DynFs, path: &Path) -> io::Result<Option<(u64, u64)>> {
     let file = fs.open(path, OpenOptions::read_only())?;
-    let metadata = file.as_real().map(std::fs::File::metadata).transpose()?;
-    Ok(metadata.map(|metadata| (metadata.dev(), metadata.ino())))
+    Ok(FileStat::of(&*file)?.map(|found| (found.device, found.inode)))
 }
 
 /// Whether two paths name one directory, also through a symbolic link or a bind mount. If in doubt, they do.
