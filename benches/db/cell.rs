@@ -168,7 +168,7 @@ impl Session<'_> {
                 workload(&mut client, self.settings.duration)?
             }
             Action::Open => Timing::once(|| get(&**opened.insert(open()?)).map(|()| 1))?,
-            Action::Fresh(workload) | Action::Warm(workload) | Action::Idle(workload) => {
+            Action::Fresh(workload) | Action::Warm(workload) | Action::Idle(workload, _) => {
                 let db = opened.insert(open()?);
                 let mut client = Client::new(&**db, self.model, self.seed);
                 if let Action::Warm(_) = step.action {
@@ -185,8 +185,8 @@ impl Session<'_> {
             }
         };
         let mut threads = background_threads();
-        if let Action::Idle(_) = step.action {
-            std::thread::sleep(self.settings.idle_time());
+        if let Action::Idle(_, seconds) = step.action {
+            std::thread::sleep(self.settings.idle_time(seconds));
             threads = threads.max(background_threads());
         }
         if let Some(db) = &opened {

@@ -105,7 +105,7 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
             row("empty", "Create a database, write one key and close", Action::Create).required().show(&[Disk]),
         ]),
         scenario(table, VALUES, 1, vec![
-            row("one-key", "Write one key and stay open", Idle(run::load)).required().show(&[Disk, Threads]),
+            row("one-key", "Write one key and stay open", Idle(run::load, 0)).required().show(&[Disk, Threads]),
         ]),
         scenario(table, VALUES, keys, vec![
             row("load", "Load in ten transactions", Fresh(run::load)).required().per_key().show(&[Memory]),
@@ -158,7 +158,7 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
             row("json-get", "Get of compressible, rewritten rows", Warm(run::get)).show(&[Disk, Memory]),
         ]),
         scenario(random, Values::Json, keys, vec![
-            row("json-load", "JSON: load in batches of 1,000, then idle", Idle(run::load_without_rewrite))
+            row("json-load", "JSON: load in batches of 1,000, then idle", Idle(run::load_without_rewrite, 4))
                 .required().per_key().show(&[IdleDisk]),
             row("json-fresh-get", "Get of those rows", Warm(run::get)),
         ]),

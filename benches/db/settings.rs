@@ -102,10 +102,10 @@ impl Settings {
     }
 
     /// How long a database stays open in an idle step.
-    pub(crate) fn idle_time(&self) -> Duration {
+    pub(crate) fn idle_time(&self, seconds: u64) -> Duration {
         match self.mode {
-            Mode::Quick => self.duration.max(Duration::from_secs(2)),
-            Mode::Tiny | Mode::Long => self.duration,
+            Mode::Quick | Mode::Long => self.duration.max(Duration::from_secs(seconds)),
+            Mode::Tiny => self.duration,
         }
     }
 }

@@ -27,8 +27,9 @@ pub(crate) enum Action {
     Fresh(Workload),
     /// Runs after a full scan, which fills the caches.
     Warm(Workload),
-    /// Like `Fresh`, and the database then stays open long enough for the work that its timers start.
-    Idle(Workload),
+    /// Like `Fresh`, and the database then stays open for the work that its timers start: for a row's duration, or for
+    /// this many seconds if that is longer.
+    Idle(Workload, u64),
     /// Like `Fresh`, but the process exits at once, without closing the database.
     Crash(Workload),
     /// Opens the database, gets a key and closes it, repeatedly.
