@@ -138,13 +138,8 @@ impl BtreeEngine {
         let file: Arc<dyn File> = Arc::from(opened.file);
         let file_len = Arc::new(AtomicU64::new(opened.file_len));
         let page_size = u64::from(meta.page_size);
-        let source = make_source(
-            &file,
-            path,
-            &options,
-            &file_len,
-            meta.high_water * page_size,
-        )?;
+        let end = meta.high_water * page_size;
+        let source = make_source(&file, path, &options, &file_len, end)?;
         let mut pages = Pages {
             source,
             path: Arc::from(path),
