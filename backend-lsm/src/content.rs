@@ -8,6 +8,7 @@
 //! 2. `greatest` is not less than any key the bucket ever had since it was created. A greater one is in no place yet:
 //!    it is appended to `growing` without a look.
 //! 3. What memory knows of a key, a deletion included, says that no run has it alive.
+use std::array::from_fn;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -23,6 +24,7 @@ use run::{LastBlock, Run, Slot};
 pub(crate) mod caches;
 pub(crate) mod cursor;
 pub(crate) mod dead;
+pub(crate) mod index;
 mod key_filter;
 pub(crate) mod memory;
 pub(crate) mod part;
@@ -31,6 +33,9 @@ mod row_cache;
 mod rows;
 pub(crate) mod run;
 pub(crate) mod scan;
+
+/// So many rows of a batch are prefetched together, so that their cache misses overlap.
+const GROUP_KEYS: usize = 16;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Content {
@@ -53,18 +58,35 @@ pub(crate) struct Edit {
     last: Vec<LastBlock>,
 }
 
+impl Edit {
+    /// The number of lookups that found a stored record. Recovery repeats them.
+    pub(crate) fn searches(&self) -> u64 {
+        self.last.iter().map(|last| last.searches).sum()
+    }
+}
+
 /// A value that was looked for.
 #[derive(Debug)]
 pub(crate) enum Found<'a> {
     Stored(Hit<'a>, &'a Slot),
     InMemory(&'a Bytes),
+    Decompressed(Bytes),
 }
 
 impl Found<'_> {
+    #[inline]
+    fn decompressed(self) -> Result<Self> {
+        let Self::Stored(hit, slot) = &self else {
+            return Ok(self);
+        };
+        Ok(hit.decompress(&slot.part)?.map_or(self, Self::Decompressed))
+    }
+
     pub(crate) fn value(&self) -> &[u8] {
         match self {
             Self::Stored(hit, _) => hit.value(),
             Self::InMemory(value) => value,
+            Self::Decompressed(value) => value,
         }
     }
 
@@ -72,7 +94,20 @@ impl Found<'_> {
         match self {
             Self::Stored(hit, slot) => hit.keep(&slot.part.file),
             Self::InMemory(value) => value.clone(),
+            Self::Decompressed(value) => value,
         }
+    }
+}
+
+/// The key's live pair if the row cache has it in `cell` or the next one. It is the only live one (invariant 1).
+fn probe<'a>(slot: &'a Slot, cell: usize, key: &[u8]) -> Option<Found<'a>> {
+    let probe = match slot.part.probe(cell, key) {
+        Probe::Missing => slot.part.probe(cell + 1, key),
+        probe => probe,
+    };
+    match probe {
+        Probe::Found(hit) if !slot.dead.has(hit.ordinal) => Some(Found::Stored(hit, slot)),
+        _ => None,
     }
 }
 
@@ -102,7 +137,8 @@ impl Content {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Found<'_>>> {
-        self.find(key, Access::Row)
+        let found = self.find(key, Access::Row)?;
+        found.map(Found::decompressed).transpose()
     }
 
     fn find(&self, key: &[u8], access: Access) -> Result<Option<Found<'_>>> {
@@ -137,31 +173,50 @@ impl Content {
         } else {
             Access::Row
         };
-        let mut last: Option<(&Slot, usize)> = None;
-        for (_, at) in order {
-            // A live pair in the last key's cell, or the next one, is the only live one (invariant 1).
-            let nearby = last.and_then(|(slot, cell)| {
-                let probe = match slot.part.probe(cell, keys[at]) {
-                    Probe::Missing => slot.part.probe(cell + 1, keys[at]),
-                    probe => probe,
+        let (mut last, mut is_clustered): (Option<(&Slot, usize)>, _) = (None, false);
+        for group in order.chunks(GROUP_KEYS) {
+            let located = if is_clustered || group.len() == 1 {
+                [None; GROUP_KEYS]
+            } else {
+                self.locate(from_fn(|n| group.get(n).map(|(_, at)| keys[*at])))
+            };
+            for (located, &(_, at)) in located.into_iter().zip(group) {
+                let nearby = located.or(last.filter(|_| is_clustered));
+                let value = match nearby.and_then(|(slot, cell)| probe(slot, cell, keys[at])) {
+                    Some(value) => Some(value),
+                    None => self.find(keys[at], access)?,
                 };
-                match probe {
-                    Probe::Found(hit) if !slot.dead.has(hit.ordinal) => {
-                        Some(Found::Stored(hit, slot))
-                    }
-                    _ => None,
-                }
-            });
-            if let Some(value) =
-                nearby.map_or_else(|| self.find(keys[at], access), |hit| Ok(Some(hit)))?
-            {
+                let Some(value) = value else { continue };
                 if let Found::Stored(hit, slot) = &value {
+                    is_clustered = last.is_some_and(|(other, cell)| {
+                        std::ptr::eq(other, *slot) && hit.cell <= cell + 1
+                    });
                     last = Some((slot, hit.cell));
                 }
-                found(at, value);
+                found(at, value.decompressed()?);
             }
         }
         Ok(())
+    }
+
+    /// The cells that probably have the keys. Starts loading the rows that the row cache knows into the CPU cache.
+    ///
+    /// Each step is a cache miss that depends on the previous one, so it is done for all keys before the next.
+    fn locate(&self, keys: [Option<&[u8]>; GROUP_KEYS]) -> [Option<(&Slot, usize)>; GROUP_KEYS] {
+        let cells = keys.map(|key| {
+            self.runs().find_map(|run| {
+                let slot = run.slot(run.place(key?)?)?;
+                Some((slot, slot.part.indexed_cell(key?)?))
+            })
+        });
+        let rows = cells.map(|cell| cell.and_then(|(slot, cell)| slot.part.cached_rows(cell)));
+        rows.iter().flatten().for_each(|rows| rows.touch());
+        for ((key, cell), rows) in keys.iter().zip(&cells).zip(&rows) {
+            if let (Some(key), Some((slot, _)), Some(rows)) = (key, cell, rows) {
+                slot.part.prefetch_row(rows, key);
+            }
+        }
+        cells
     }
 
     /// Takes a key out of the runs. Returns whether it was there.

@@ -8,13 +8,14 @@ use parking_lot::Mutex;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::File;
 
+/// The file whose lock is the store's.
+pub(crate) const LOCK: &str = "lock";
+
 const PAGE_BYTES: u64 = 4 << 10;
 /// A store of less than twice this size has no reserve.
 const MIN_BYTES: u64 = 16 << 10;
 /// Up to this size, the reserve is half of the store.
 const SMALL_BYTES: u64 = 256 << 10;
-/// `ENFILE` and `EMFILE`, on Linux and macOS.
-const OUT_OF_DESCRIPTORS: [i32; 2] = [23, 24];
 
 /// Whether creating or writing a file failed for lack of space. A failed sync does not count, because it leaves the
 /// contents of the disk unknown.
@@ -27,7 +28,7 @@ pub(crate) fn is_disk_full(error: &Error) -> bool {
 /// Whether an operation lacked space or file descriptors. The store undoes such an operation, and stays usable.
 pub(crate) fn is_shortage(error: &Error) -> bool {
     let lacks_descriptor = matches!(error.kind(), ErrorKind::Io { source, .. }
-        if source.raw_os_error().is_some_and(|code| OUT_OF_DESCRIPTORS.contains(&code)));
+        if varve_vfs::is_out_of_descriptors(source));
     lacks_descriptor || is_disk_full(error)
 }
 

@@ -14,6 +14,7 @@
 #![warn(unnameable_types)]
 
 mod background;
+mod checkpoint;
 mod clock;
 mod compact;
 mod compare;
@@ -22,17 +23,18 @@ mod db;
 mod engine_kind;
 mod error;
 mod hash;
-mod hint;
 mod index;
 mod key_history;
 mod lease;
 mod measure;
 mod options;
+mod paging;
 mod pair;
 mod panic;
 mod query;
 mod range;
 mod read;
+mod rebuild;
 mod record;
 mod restore;
 mod revision;
@@ -43,15 +45,21 @@ mod stats;
 mod status;
 mod store;
 mod usage;
+mod varint;
 mod watch;
 mod write;
 
 pub use bytes::Bytes;
+#[doc(hidden)]
+pub use checkpoint::inspect::{IndexReport, IndexStatus, inspect_index};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use compare::{Comparison, KeyField};
+#[cfg(feature = "serde")]
+pub use db::Cbor;
 pub use db::{
-    Commit, Db, DbOptions, EventStream, History, Iter, KeyBounds, Keys, Keyspace, Snapshot,
-    Transaction, TransactionIter, Watcher, WriteBatch,
+    AsKey, CodecError, Commit, Db, DbOptions, EventStream, History, Iter, KeyBounds, KeyPrefix,
+    KeySource, Keys, Keyspace, KeyspaceView, Snapshot, Transaction, TransactionIter, TypedBounds,
+    TypedIter, TypedKey, TypedKeyspace, TypedView, ValueCodec, Watcher, WriteBatch,
 };
 pub use engine_kind::EngineKind;
 pub use error::{Error, Result};
@@ -88,3 +96,7 @@ pub use varve_vfs as vfs;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/src/embedding.md")]
 struct Guide;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/src/keyspaces.md")]
+struct KeyspacesGuide;

@@ -83,10 +83,20 @@ impl LsmEngine {
             let mut logs = writer.closed_logs.iter().chain(&writer.log);
             logs.any(|log| log.number() == number)
         };
+        // Windows still lists a deleted file that a snapshot has open, but cannot open it again.
+        let is_deleted = |name: &str| {
+            let options = varve_vfs::OpenOptions::read_only();
+            let opened = store.fs.open(&store.dir.join(name), options);
+            opened.is_err_and(|error| {
+                use std::io::ErrorKind::{NotFound, PermissionDenied};
+                matches!(error.kind(), NotFound | PermissionDenied)
+            })
+        };
         for name in names {
             if let Some((number, _)) = parse_name(&name)
                 && !keeper.knows(number)
                 && !is_log(number)
+                && !is_deleted(&name)
             {
                 let (expected, found) = ("a file listed in the manifest", "an unlisted file");
                 report.add(corrupt(&store.dir.join(name), 0, "file", expected, found));
@@ -175,6 +185,14 @@ fn check_part(
     let part = &slot.part;
     let (mut last, mut count, mut bytes) = (Vec::new(), 0u64, 0u64);
     let mut blocks: Vec<Block<'_>> = Vec::new();
+    let mut buffer = Vec::new();
+    for copy in part.file.dictionary_copies() {
+        if !copy.is_empty()
+            && let Err(error) = part.file.read_dictionary(copy)
+        {
+            report.add(error);
+        }
+    }
     for cell in 0..part.cell_count()? {
         part.blocks(cell, &mut blocks)?;
         for block in &blocks {
@@ -197,7 +215,7 @@ fn check_part(
                 last.clear();
                 last.extend_from_slice(pair.key);
                 count += 1;
-                bytes += pair.raw_bytes();
+                bytes += (pair.key.len() + part.value(block, &pair, &mut buffer)?.len()) as u64;
                 let is_alive = !slot.dead.has(block.number(at));
                 if is_alive && is_elsewhere(content, pair.key, slot)? {
                     report.add(fault(part, "live key", "one copy", "two copies"));

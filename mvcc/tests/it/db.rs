@@ -1,10 +1,16 @@
 //! The embedding API, `Db`.
 
+mod access;
+mod any_index;
+mod any_key;
 mod any_log;
 mod collections;
 mod crash;
 mod files;
+mod footprint;
+mod index;
 mod iterators;
+mod keyspaces;
 mod lifecycle;
 mod lineage;
 mod links;
@@ -18,4 +24,5 @@ mod shortage;
 mod support;
 mod transactions;
 mod ttl;
+mod typed;
 mod watch;

@@ -10,14 +10,12 @@ use prost::Message as _;
 use varve_backend::{Error, ErrorKind, Result};
 use varve_backend_btree::BtreeEngine;
 use varve_proto::etcdserverpb::request_op::Request;
-use varve_proto::etcdserverpb::{
-    DeleteRangeRequest, InternalRaftRequest, PutRequest, RequestHeader, RequestOp, TxnRequest,
-};
+use varve_proto::etcdserverpb::{InternalRaftRequest, RequestHeader, RequestOp};
 use varve_proto::raftpb::Entry;
 use varve_vfs::{DynFs, parent_dir};
 use varve_wal::{Appender, RecordKind, SegmentSalvage, Wal, WalOptions};
 
-use super::{Contents, Log, Operation, Record};
+use super::{Contents, EncodedWrites, Log, Operation, Record};
 use crate::db::lineage::{Lineage, random_id};
 
 #[cfg(test)]
@@ -31,12 +29,24 @@ const VERSION_2: &[u8] = b"\x7a\x0evarve-db-log 2\x71";
 const VERSION_3: &[u8] = b"\x7a\x0evarve-db-log 3";
 const VERSION_3_TAGS: [u8; 4] = [0x71, 0x69, 0x61, 0x59];
 
-const OPTIONS: WalOptions = WalOptions {
-    segment_size_bytes: 2 << 20,
-    prefill: true,
-    unsafe_no_fsync: false,
-    inline_pipeline: false,
-};
+/// The first segment starts with the smaller size, and is extended as it fills.
+const MIN_SEGMENT_BYTES: u64 = 32 << 10;
+const SEGMENT_BYTES: u64 = 2 << 20;
+/// An upper bound for an entry's framing and fields.
+const ENTRY_OVERHEAD_BYTES: u64 = 64;
+
+/// The options for a segment that is about to hold `bytes`. Only one of the full size gets a spare, and a thread for it.
+fn options_for(bytes: u64) -> WalOptions {
+    let size = (bytes + 1)
+        .next_power_of_two()
+        .clamp(MIN_SEGMENT_BYTES, SEGMENT_BYTES);
+    WalOptions {
+        segment_size_bytes: size,
+        prefill: size == SEGMENT_BYTES,
+        unsafe_no_fsync: false,
+        inline_pipeline: size < SEGMENT_BYTES,
+    }
+}
 
 pub(in crate::db) struct WalLog {
     fs: DynFs,
@@ -47,14 +57,21 @@ pub(in crate::db) struct WalLog {
     /// Cleared only under the `writer` lock.
     is_open: AtomicBool,
     lineage: OnceLock<Lineage>,
-    /// In revision order, each with the revision that the engine must have before it is written.
-    queue: Mutex<VecDeque<(Record, i64)>>,
+    /// In revision order.
+    queue: Mutex<VecDeque<Queued>>,
     /// Held during a sync. The next thread to get it writes everything that was queued meanwhile.
     writer: Mutex<Writer>,
     /// Separate from `writer`, so that a thread whose revision is synced does not wait for the next sync too.
     progress: Mutex<Progress>,
     /// Signals the end of a sync.
     synced: Condvar,
+}
+
+struct Queued {
+    revision: i64,
+    writes: EncodedWrites,
+    /// The revision that the engine must have before this one is written.
+    unlogged: i64,
 }
 
 #[derive(Default)]
@@ -76,6 +93,7 @@ impl Drop for SyncGuard<'_> {
 struct Writer {
     /// Created by the first sync.
     appender: Option<Appender>,
+    segment_bytes: u64,
     /// Random, and repeated in each new entry. It distinguishes them from another log's entries inside a value.
     id: u64,
     synced: i64,
@@ -115,8 +133,8 @@ impl WalLog {
     fn append(&self, writer: &mut Writer, in_engine: i64) -> varve_wal::Result<()> {
         // After a purge, a record that follows a gap would look like a tree that has lost commits.
         let mut queue = self.queue.lock();
-        let ready = queue.partition_point(|(_, unlogged)| *unlogged <= in_engine);
-        let mut records: Vec<_> = queue.drain(..ready).map(|(record, _)| record).collect();
+        let ready = queue.partition_point(|record| record.unlogged <= in_engine);
+        let mut records: Vec<_> = queue.drain(..ready).collect();
         drop(queue);
         records.retain(|record| record.revision > in_engine);
         let Some(revision) = records.last().map(|record| record.revision) else {
@@ -128,12 +146,25 @@ impl WalLog {
                 writer.id = random_id();
                 let lineage = self.lineage.get().expect("opening binds the log");
                 let metadata = encode_metadata(writer.id, lineage);
-                none.insert(Wal::create(&self.fs, &self.dir, &metadata, OPTIONS)?)
+                writer.segment_bytes = MIN_SEGMENT_BYTES;
+                none.insert(Wal::create(&self.fs, &self.dir, &metadata, options_for(0))?)
             }
         };
         let synced = appender.last_index();
         let entry = |(index, record)| encode(writer.id, index, synced, in_engine, record);
         let entries: Vec<_> = (synced + 1..).zip(records).map(entry).collect();
+        if writer.segment_bytes < SEGMENT_BYTES {
+            let len = |entry: &Entry| entry.data.as_ref().map_or(0, |data| data.len() as u64);
+            let added: u64 = entries
+                .iter()
+                .map(|entry| len(entry) + ENTRY_OVERHEAD_BYTES)
+                .sum();
+            let options = options_for(appender.segment_bytes() + added);
+            if options.segment_size_bytes > writer.segment_bytes {
+                appender.set_options(options)?;
+                writer.segment_bytes = options.segment_size_bytes;
+            }
+        }
         let saved = appender.save(None, &entries, true)?;
         debug_assert!(saved.synced && revision > writer.synced);
         writer.synced = revision;
@@ -274,19 +305,19 @@ impl Log for WalLog {
         self.lineage.get_or_init(|| lineage);
     }
 
-    fn push(&self, record: Record, unlogged: i64, in_engine: i64) {
+    fn push(&self, revision: i64, writes: EncodedWrites, unlogged: i64, in_engine: i64) {
         let mut queue = self.queue.lock();
-        debug_assert!(
-            queue
-                .back()
-                .is_none_or(|(last, _)| last.revision < record.revision)
-        );
+        debug_assert!(queue.back().is_none_or(|last| last.revision < revision));
         // A record that became durable through the engine was never taken by a sync.
         while queue
-            .pop_front_if(|(old, _)| old.revision <= in_engine)
+            .pop_front_if(|old| old.revision <= in_engine)
             .is_some()
         {}
-        queue.push_back((record, unlogged));
+        queue.push_back(Queued {
+            revision,
+            writes,
+            unlogged,
+        });
     }
 
     fn queued(&self) -> usize {
@@ -388,21 +419,7 @@ fn decode_metadata(metadata: &[u8]) -> Option<(u64, Option<Lineage>)> {
     (fields.map(|[tag, ..]| tag) == VERSION_3_TAGS).then_some((id, Some(lineage)))
 }
 
-fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Record) -> Entry {
-    let operation = |Operation { key, value, lease }| RequestOp {
-        request: Some(match value {
-            Some(value) => Request::RequestPut(PutRequest {
-                key,
-                value,
-                lease,
-                ..PutRequest::default()
-            }),
-            None => Request::RequestDeleteRange(DeleteRangeRequest {
-                key,
-                ..DeleteRangeRequest::default()
-            }),
-        }),
-    };
+fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Queued) -> Entry {
     let request = InternalRaftRequest {
         id: synced,
         header: Some(RequestHeader {
@@ -410,16 +427,12 @@ fn encode(log: u64, index: u64, synced: u64, in_engine: i64, record: Record) -> 
             auth_revision: log,
             ..RequestHeader::default()
         }),
-        txn: Some(TxnRequest {
-            success: record.operations.into_iter().map(operation).collect(),
-            ..TxnRequest::default()
-        }),
         ..InternalRaftRequest::default()
     };
     Entry {
         index,
         term: record.revision.cast_unsigned(),
-        data: Some(request.encode_to_vec().into()),
+        data: Some(record.writes.finish(|out| request.encode_raw(out))),
         ..Entry::default()
     }
 }
