@@ -3,11 +3,12 @@
 //! Nothing is locked, written or renamed, so the member may be running.
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_state::directory::layout::{DB, DB_SIDECARS, LSM, RECEIVED_DB_SUFFIX};
+use varve_state::directory::layout::{DB, DB_SIDECARS, LSM, MEMBER, RECEIVED_DB_SUFFIX};
 use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::Wal;
@@ -66,10 +67,6 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
     let known = wal.and_then(|wal| Wal::valid_snapshot_entries(&ReadOnlyFs::real(), wal).ok());
     let (mut is_good, mut count) = (true, 0);
     let (files, others) = files(&found)?;
-    for file in others.iter().filter(|it| cli.verify && may_be_backup(it)) {
-        let file = file.display();
-        console.warn(&format_args!("{file} was not checked; pass it by name"))?;
-    }
     for file in files {
         let report = Report::of(&file, known.as_deref(), console);
         let shown = report.and_then(|(report, file)| report.show(cli, &file, console));
@@ -82,6 +79,12 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
         Kind::SnapDir => [DB, LSM].iter().any(|name| path.join(name).exists()),
         _ => false,
     };
+    // A failed backup can have any name and content, so everything that is skipped gets a warning.
+    let is_skipped = |file: &&PathBuf| !(has_database && is_database_file(&found, file));
+    for file in others.iter().filter(is_skipped).filter(|_| cli.verify) {
+        let file = file.display();
+        console.warn(&format_args!("{file} was not checked; pass it by name"))?;
+    }
     if cli.verify && has_database {
         let (report, file) = match Report::of_database(path, console) {
             Err(error) if error.is::<InUse>() => bail!(
@@ -105,26 +108,43 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
     Ok(is_good)
 }
 
-/// The files that a path stands for, oldest first, and the others in their directory.
-fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
-    let dir = match (found.kind, &found.snap) {
-        (Kind::DataDir | Kind::MemberDir | Kind::SnapDir | Kind::WalDir, Some(snap)) => snap,
-        (Kind::OtherDir, _) => &found.path,
-        _ => return Ok((vec![found.path.clone()], Vec::new())),
-    };
-    let names = ReadOnlyFs::real().read_dir(dir);
-    let names = names.with_context(|| format!("failed to list {}", dir.display()))?;
-    let is_snapshot =
-        |name: &&String| name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX);
-    let (snapshots, others): (Vec<_>, Vec<_>) = names.iter().partition(is_snapshot);
-    let paths = |names: Vec<&String>| names.iter().map(|name| dir.join(name)).collect();
-    Ok((paths(snapshots), paths(others)))
+/// The directory in which the snapshots of a path are, unless it is a file.
+fn snapshot_dir(found: &Located) -> Option<&Path> {
+    match (found.kind, &found.snap) {
+        (Kind::DataDir | Kind::MemberDir | Kind::SnapDir | Kind::WalDir, Some(snap)) => Some(snap),
+        (Kind::OtherDir, _) => Some(&found.path),
+        _ => None,
+    }
 }
 
-/// A failed backup can have any content, so only the names of a member's database files are exempt.
-fn may_be_backup(file: &Path) -> bool {
-    let mut own = [DB, LSM].into_iter().chain(DB_SIDECARS);
-    !own.any(|name| file.ends_with(name))
+/// The paths in `dir`, sorted. Unlike `Fs::read_dir`, this includes names that are not UTF-8.
+fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
+    let list = || -> io::Result<Vec<_>> { fs::read_dir(dir)?.map(|it| Ok(it?.path())).collect() };
+    let mut paths = list().with_context(|| format!("failed to list {}", dir.display()))?;
+    paths.sort_unstable();
+    Ok(paths)
+}
+
+/// The files that a path stands for, oldest first, and the entries beside them.
+fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
+    let Some(dir) = snapshot_dir(found) else {
+        return Ok((vec![found.path.clone()], Vec::new()));
+    };
+    let (snapshots, mut others): (Vec<_>, Vec<_>) = entries(dir)?.into_iter().partition(|path| {
+        let name = path.to_string_lossy();
+        name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX)
+    });
+    if found.kind == Kind::DataDir {
+        let beside_member = entries(&found.path)?.into_iter();
+        others.extend(beside_member.filter(|path| !path.ends_with(MEMBER)));
+    }
+    Ok((snapshots, others))
+}
+
+/// Whether `file` belongs to the database in the snapshot directory.
+fn is_database_file(found: &Located, file: &Path) -> bool {
+    let mut names = [DB, LSM].into_iter().chain(DB_SIDECARS);
+    snapshot_dir(found).is_some_and(|dir| names.any(|name| file == dir.join(name)))
 }
 
 impl Report {

@@ -323,13 +323,23 @@ fn unchecked_backups_in_a_directory_are_reported() {
     let dir = scratch.path();
     fs::copy(dir.join("backup"), dir.join("monday.snap")).unwrap();
     fs::write(dir.join("empty.db"), "").unwrap();
+    std::os::unix::fs::symlink("nowhere", dir.join("db")).unwrap();
     let Run { out, err, .. } = run(dir, CHECKS[2], ".");
     assert_eq!(out, "OK: ./monday.snap\n");
-    for name in ["backup", "empty.db", "data"] {
+    for name in ["backup", "empty.db", "data", "db"] {
         let warning = format!("warning: ./{name} was not checked; pass it by name\n");
         assert!(err.contains(&warning), "{err}");
     }
     assert!(!run(dir, CHECKS[2], "data").err.contains("not checked"));
+
+    fs::write(dir.join("data/beside.snap"), "").unwrap();
+    let err = run(dir, CHECKS[2], "data").err;
+    assert!(err.contains("data/beside.snap was not checked"), "{err}");
+
+    let name = <std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(b"\xff.snap");
+    fs::write(dir.join(name), "").unwrap();
+    let Run { out, err, .. } = run(dir, CHECKS[2], ".");
+    assert!((out + &err).contains("\u{fffd}.snap"), "{err}");
 }
 
 #[test]
