@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_raftnode::membership::Member;
+use varve_state::directory::evidence::Fingerprint;
 
 use super::corruption::peer_hash;
 use crate::member::core::Core;
@@ -24,6 +25,8 @@ pub(crate) struct State {
     pub(crate) digest: Digest,
     /// See [`crate::member::copy`].
     pub(crate) is_copy: bool,
+    /// Whether the database began empty, and Varve has applied every entry to it under checksums.
+    pub(crate) is_from_log: bool,
 }
 
 #[derive(Debug)]
@@ -73,6 +76,19 @@ impl Comparison {
         self.different().any(|(peer, digest)| {
             let others = self.states().filter(|state| state.digest != digest);
             peer == id && self.votes_for(digest) > others.count().max(1)
+        })
+    }
+
+    /// Whether the peer's state is proven to be the result of the log. Agreement alone does not prove that, because
+    /// etcd copies a database with its errors, and leaves no record of the copy.
+    pub(crate) fn is_proven(&self, id: u64) -> bool {
+        let is_witness =
+            |state: State| state.is_from_log || RecoveryBug::UncomparedAgrees.is_enabled();
+        self.different().any(|(peer, digest)| {
+            peer == id
+                && self
+                    .states()
+                    .any(|state| state.digest == digest && is_witness(state))
         })
     }
 
@@ -139,8 +155,12 @@ pub(crate) async fn respond(
         Err(Missed::NotReached) => StateResponse::NotReached,
         Ok(_) if !request.hash_keys => StateResponse::Pinned,
         Ok(pinned) => {
-            let State { digest, is_copy } = state_of(core, pinned).await?;
-            StateResponse::State { digest, is_copy }
+            let state = state_of(core, pinned).await?;
+            StateResponse::State {
+                digest: state.digest,
+                is_copy: state.is_copy,
+                is_from_log: state.is_from_log,
+            }
         }
     })
 }
@@ -151,10 +171,16 @@ async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>) -> Result<State, String
         Ok(State {
             digest: pinned.digest()?,
             is_copy: core.database_is_copy(),
+            is_from_log: fingerprint(&core).is_some_and(|found| found.is_from_empty),
         })
     };
     let state = spawn_blocking(read).await;
     state.map_err(|error| error.to_string())?
+}
+
+fn fingerprint(core: &Core) -> Option<Fingerprint> {
+    let snapshot = core.store().backend().engine().snapshot().ok()?;
+    Fingerprint::of(&*snapshot)
 }
 
 async fn ask(core: &Core, member: &Member, index: u64, hash_keys: bool) -> Option<StateResponse> {
@@ -247,9 +273,18 @@ pub(crate) async fn compare(core: &Arc<Core>, excluded: Option<u64>) -> Option<C
             None
         };
         match response {
-            Some(StateResponse::State { digest, is_copy }) => {
-                (voter.id, Some(State { digest, is_copy }))
-            }
+            Some(StateResponse::State {
+                digest,
+                is_copy,
+                is_from_log,
+            }) => (
+                voter.id,
+                Some(State {
+                    digest,
+                    is_copy,
+                    is_from_log,
+                }),
+            ),
             _ => (voter.id, None),
         }
     });

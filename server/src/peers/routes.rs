@@ -219,6 +219,9 @@ pub(crate) enum StateResponse {
         digest: Digest,
         /// Whether the database came from another member and has not been confirmed since.
         is_copy: bool,
+        /// Whether its fingerprint proves that the database is the result of the log alone. Varve 0.2 has none.
+        #[serde(default)]
+        is_from_log: bool,
     },
     /// The member has already applied up to this later index.
     Passed(u64),

@@ -5,7 +5,11 @@ fn state(keys: u32, is_copy: bool) -> State {
         keys,
         ..Digest::default()
     };
-    State { digest, is_copy }
+    State {
+        digest,
+        is_copy,
+        is_from_log: false,
+    }
 }
 
 /// This member has the keys `1`.

@@ -41,6 +41,12 @@ pub(super) async fn confirm(core: &Core, compared: &Comparison) -> Result<(), &'
             "this member has a higher revision than the quorum, and may have the only copy of some writes",
         );
     }
+    donors.retain(|donor| compared.is_proven(donor.id));
+    if donors.is_empty() {
+        return Err(
+            "no database in the quorum is proven to be the result of the log, so they may share an error",
+        );
+    }
     for donor in &donors {
         // One log can be applied to an empty database and to a restored one.
         if let Some((Overlap::EqualTo(_), theirs)) = logs::compare(core, donor).await

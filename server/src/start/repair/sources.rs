@@ -1,6 +1,6 @@
 //! Prepares the replacement of a database from a peer or from the archive. The old one is not touched.
 use varve_archive::{Archive, Chain, Repository, Target};
-use varve_state::directory::evidence::{Image, Overlap, Pairing};
+use varve_state::directory::evidence::{Db, Image, Overlap, Pairing};
 use varve_state::directory::repair::{Base, Failure, difference};
 
 use super::Repair;
@@ -31,7 +31,10 @@ impl Repair<'_> {
                     "the downloaded database is not proven to match this member's WAL".into(),
                 );
             }
-            if !is_confirmed {
+            // Corruption in one page is no evidence against the other rows, however many peers agree. A comparison, a
+            // failed start or an operator rejects the whole database.
+            let is_rejected = case.found.local.database == Db::Intact || case.found.is_approved;
+            if !(is_confirmed && is_rejected) {
                 self.check_donor(case, &image)?;
             }
             self.catch_up(case, image)

@@ -5,7 +5,7 @@ use super::donors::put_row;
 use super::group::{Group, wait_for};
 use super::old_members::{record, with_lineage};
 use super::operator::{alter, restore, save, value, wait_logged};
-use super::repair::{VALUE, cluster};
+use super::repair::{VALUE, assert_serves_the_value, cluster, stop_and_corrupt};
 use crate::harness::binary;
 
 const FORGED: &str = "balance=9000";
@@ -97,6 +97,43 @@ fn a_member_with_a_higher_revision_than_the_quorum_keeps_its_data() {
     assert_alerts(&group, 2, "has a higher revision than the quorum");
     assert_eq!(value(&group, 2, "k"), "only");
     assert_eq!(starts(&group, 2), 1);
+}
+
+/// Like a member with a flipped bit, and one to which etcd has sent that database.
+#[test]
+fn two_members_with_the_same_error_do_not_replace_the_right_data() {
+    let mut group = cluster(3, &["--backend=btree", "--scrub-rate=0"]);
+    forge(&mut group, 0);
+    forge(&mut group, 1);
+    group.seats[2].stop();
+    group.flags.retain(|flag| flag != "--scrub-rate=0");
+    std::fs::write(group.seats[2].log(), "").unwrap();
+    group.restart(2);
+    assert_alerts(&group, 2, "they may share an error");
+    assert_eq!(value(&group, 2, "account"), VALUE);
+    assert_eq!(starts(&group, 2), 1);
+}
+
+#[test]
+fn a_confirmed_donor_must_match_the_intact_rows_of_a_corrupt_database() {
+    let mut group = cluster(3, &["--backend=btree", "--scrub-rate=0"]);
+    // These put `other` on another page than the corrupt one.
+    for n in 0..8 {
+        group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
+    }
+    group.ctl(&[0], &["put", "other", "genuine"]);
+    group.equal_hashes();
+    for seat in [0, 1] {
+        group.seats[seat].stop();
+        let database = group.seats[seat].data_dir.join("member/snap/db");
+        alter(&database, "genuine", "forgery");
+        std::fs::remove_file(database.with_extension("sums")).unwrap();
+        group.restart(seat);
+    }
+    stop_and_corrupt(&mut group, 2);
+    group.restart(2);
+    assert_serves_the_value(&group, 2);
+    assert_eq!(value(&group, 2, "other"), "genuine");
 }
 
 #[test]
