@@ -60,7 +60,9 @@ fn play(role: &str, dir: &Path) {
         Err(Error::Locked { .. }) => "locked".to_owned(),
         Err(error) => error.to_string(),
     };
-    writeln!(io::stdout(), "{REPORT}{report}").unwrap();
+    // Unlike `println!`, this bypasses the test harness's capture.
+    let line = format!("{REPORT}{report}\n");
+    io::stdout().write_all(line.as_bytes()).unwrap();
     io::stdin().read_to_end(&mut Vec::new()).unwrap();
     if let Ok(db) = opened {
         db.verify().unwrap();
@@ -99,7 +101,8 @@ fn share(engine: EngineKind) {
     };
     let mut expected = String::new();
     for (n, crashes) in [false, true].into_iter().enumerate() {
-        expected = format!("{expected} {n}=written").trim().to_owned();
+        let appended = format!("{expected} {n}=written");
+        appended.trim().clone_into(&mut expected);
         let writer = Peer::start(writer_role, dir);
         assert_eq!(writer.report, expected);
         assert_eq!(attempt("reader"), "locked");

@@ -31,7 +31,9 @@ fn key(n: u32) -> Bytes {
 fn put_all(db: &Db, numbers: std::ops::Range<u32>, value: &str) {
     for part in numbers.collect::<Vec<_>>().chunks(500) {
         let mut batch = WriteBatch::new();
-        part.iter().for_each(|n| batch.put(key(*n), value).unwrap());
+        for n in part {
+            batch.put(key(*n), value).unwrap();
+        }
         db.write(batch).unwrap();
     }
 }
@@ -58,7 +60,7 @@ fn image(fixture: &Fixture) -> Fixture {
 
 /// Flips a bit in the middle of the file, where a leaf is.
 fn corrupt_a_leaf(fixture: &Fixture) {
-    let middle = (index_len(fixture) + 8192) / 2;
+    let middle = index_len(fixture).midpoint(8192);
     for offset in [middle, middle + 128] {
         flip(fixture, offset, 1);
     }

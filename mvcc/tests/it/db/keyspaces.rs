@@ -325,7 +325,7 @@ fn conditional_writes_and_batches_stay_inside_the_keyspace() {
     assert!(a.compare_and_swap("k", "1", "3").unwrap());
     assert!(!b.compare_and_delete("k", "3").unwrap() && b.compare_and_delete("k", "2").unwrap());
 
-    let (mut batch, hour) = (WriteBatch::new(), Duration::from_secs(3600));
+    let (mut batch, hour) = (WriteBatch::new(), Duration::from_hours(1));
     b.in_batch(&mut batch).put_with_ttl("t", "", hour).unwrap();
     b.in_batch(&mut batch).delete("k");
     let rejected = [

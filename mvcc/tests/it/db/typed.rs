@@ -228,7 +228,7 @@ fn every_operation_rejects_a_keyspace_of_another_type() {
     ];
     for (write_other, found) in others {
         let revision = write_other().unwrap();
-        let (snapshot, hour) = (db.snapshot().unwrap(), Duration::from_secs(3600));
+        let (snapshot, hour) = (db.snapshot().unwrap(), Duration::from_hours(1));
         let results = [
             typed.get(1).map(drop),
             typed.contains_key(1).map(drop),
@@ -318,9 +318,7 @@ fn conditional_writes_compare_decoded_values() {
     let values: Vec<_> = watcher.by_ref().take(3).map(value).collect();
     assert_eq!(values, [Some("a".to_owned()), Some("c".to_owned()), None]);
 
-    typed
-        .put_with_ttl(2, "", Duration::from_secs(3600))
-        .unwrap();
+    typed.put_with_ttl(2, "", Duration::from_hours(1)).unwrap();
     assert!(typed.ttl(2).unwrap().is_some() && typed.ttl(1).unwrap().is_none());
 }
 

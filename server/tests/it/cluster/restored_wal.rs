@@ -414,7 +414,7 @@ fn restore_with_members(group: &Group, backup: &Path, members: &[usize], dir: &P
 /// Adds the `.snap` file of a restore with all seats to the first seat's directory.
 fn add_restore_snapshot(group: &Group, backup: &Path) {
     let (members, dir) = (
-        Vec::from_iter(0..group.seats.len()),
+        (0..group.seats.len()).collect::<Vec<_>>(),
         group.dir.path().join("restored"),
     );
     restore_with_members(group, backup, &members, &dir);
@@ -468,7 +468,7 @@ fn an_unreadable_database_beside_an_unlogged_restore_is_repaired_on_request() {
     group.seats[0].stop();
     add_restore_snapshot(&group, &backup);
     let database = group.seats[0].data_dir.join("member/snap/db");
-    std::fs::write(database, [0xa5; 1 << 15]).unwrap();
+    std::fs::write(database, vec![0xa5; 1 << 15]).unwrap();
     let output = failed_start(&mut group, 0);
     assert!(
         output.contains(UNIDENTIFIED) && !output.contains(FOREIGN),
