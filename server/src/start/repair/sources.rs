@@ -1,6 +1,6 @@
 //! Prepares the replacement of a database from a peer or from the archive. The old one is not touched.
 use varve_archive::{Archive, Chain, Repository, Target};
-use varve_state::directory::evidence::{Db, Image, Overlap, Pairing};
+use varve_state::directory::evidence::{Db, Image, Overlap, Pairing, Restore};
 use varve_state::directory::repair::{Base, Failure, difference};
 
 use super::Repair;
@@ -33,7 +33,11 @@ impl Repair<'_> {
             }
             // Corruption in one page is no evidence against the other rows, however many peers agree. A comparison, a
             // failed start or an operator rejects the whole database.
-            let is_rejected = case.found.local.database == Db::Intact || case.found.is_approved;
+            // Without checksums, no row is known to be intact, but a restored database may still be the only copy.
+            let found = &case.found;
+            let is_rejected = found.local.database == Db::Intact
+                || found.is_approved
+                || found.local.restore == Restore::None && found.lacks_checksums();
             if !(is_confirmed && is_rejected) {
                 self.check_donor(case, &image)?;
             }

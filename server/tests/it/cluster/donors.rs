@@ -1,5 +1,5 @@
-//! A peer whose database is wrong, and that no third member can contradict.
-use std::path::Path;
+//! A donor is compared with the intact rows of the database that it would replace.
+use std::path::{Path, PathBuf};
 
 use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange};
 use varve_backend_btree::BtreeEngine;
@@ -104,6 +104,52 @@ fn an_unconfirmed_donor_must_not_have_missed_an_auth_change() {
     let miss =
         |database: &Path| put_row(database, AUTH, b"authRevision", &[0, 0, 0, 0, 0, 0, 0, 1]);
     assert_is_refused(beside_wrong_donor(miss, false), "the auth revision");
+}
+
+/// Three members, of which the last is stopped. Revisions 2 and 13 write the same key, and are on different pages.
+fn beside_correct_donors() -> (Group, PathBuf) {
+    let mut group = cluster(3, &["--backend=btree"]);
+    for n in 0..8 {
+        group.ctl(&[0], &["put", &format!("filler{n}"), &"x".repeat(1500)]);
+    }
+    group.ctl(&[0], &["put", "before", "genuine"]);
+    group.equal_hashes();
+    group.seats[2].stop();
+    let database = group.seats[2].data_dir.join("member/snap/db");
+    (group, database)
+}
+
+fn assert_is_repaired_from_a_peer(mut group: Group) {
+    group.restart(2);
+    wait_logged(&group, 2, "rebuilt the database");
+    assert_eq!(value(&group, 2, "before"), "genuine");
+    assert_eq!(group.seats[2].actions("repair_from_peer"), 1);
+}
+
+#[test]
+fn a_corrupt_key_does_not_make_its_compacted_revision_look_live() {
+    let (group, database) = beside_correct_donors();
+    alter(
+        &database,
+        "before\x10\x02\x18\x0d",
+        "beford\x10\x02\x18\x0d",
+    );
+    // A linearizable read waits for a leader, and for the compaction to be applied.
+    assert_eq!(value(&group, 0, "before"), "genuine");
+    group.ctl(&[0], &["compact", "--physical", "13"]);
+    assert_eq!(value(&group, 1, "before"), "genuine");
+    assert_is_repaired_from_a_peer(group);
+}
+
+#[test]
+fn rows_without_checksums_do_not_contradict_a_confirmed_donor() {
+    let (group, database) = beside_correct_donors();
+    // Like etcd, this commits without checksums.
+    put_row(&database, AUTH_ROLES, b"r", b"\n\x01r");
+    forge(&database);
+    // The start notices only the order of the revisions.
+    alter(&database, "\0\0\0\0\0\0\0\x03_", "\0\0\0\0\0\0\0\x01_");
+    assert_is_repaired_from_a_peer(group);
 }
 
 fn assert_is_refused(mut group: Group, difference: &str) {

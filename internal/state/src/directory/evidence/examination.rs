@@ -1,6 +1,7 @@
 //! Examines a data directory. Nothing here writes to it, or keeps the payloads of its entries.
 use std::path::PathBuf;
 
+use varve_backend_btree::BtreeSalvage;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
@@ -12,6 +13,7 @@ use super::pairing::Pairing;
 use super::stored::StoredState;
 use super::wal_scan::{Depth, LogScan, Origin, follow};
 use crate::database::Database;
+use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
 /// Everything that a member's own files show.
@@ -62,6 +64,15 @@ impl Examination {
         self.pairing == Pairing::Proven
             && self.stored.fingerprint.is_some_and(|f| f.is_from_empty)
             && self.scan.covers(0, self.target.0)
+    }
+
+    /// Whether the database was last written without checksums, as by etcd. Its corrupt rows then look like intact ones.
+    pub fn lacks_checksums(&self) -> bool {
+        let database = &self.database;
+        database.kind == EngineKind::Btree
+            && BtreeSalvage::open_with_checksums(&database.fs, &database.path())
+                .and_then(|file| file.has_checksums())
+                .is_ok_and(|has_checksums| !has_checksums)
     }
 
     /// The state of the database and of the WAL, for an operator.

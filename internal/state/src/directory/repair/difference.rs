@@ -138,7 +138,16 @@ impl Pair<'_> {
     /// A row that the other database's compaction should have kept.
     fn missing_live_row(&self, compacted: i64) -> Result<Option<Bytes>, StartError> {
         let (mut last_rows, mut newest) = (BTreeMap::<Vec<u8>, Vec<u8>>::new(), None);
+        let finished = self.intact(schema::META, schema::META_FINISHED_COMPACT.as_bytes())?;
+        let is_compacted = finished.and_then(|row| revision(&row)) >= Some(compacted);
         let is_whole = salvage(self.old, self.path, schema::KEY, &mut |row, value| {
+            if !matches!(self.own.get(schema::KEY, &row), Ok(Some(_))) {
+                // A corrupt row can be a later write of any key, whichever key and revision it shows.
+                if !is_compacted && newest <= Some(compacted) {
+                    last_rows.clear();
+                }
+                return;
+            }
             newest = newest.max(revision(&row));
             if revision(&row) <= Some(compacted)
                 && let Ok(pair) = varve_mvcc::Pair::decode(&value)
@@ -150,15 +159,10 @@ impl Pair<'_> {
                 }
             }
         });
-        let finished = self.intact(schema::META, schema::META_FINISHED_COMPACT.as_bytes())?;
         // Otherwise, a write that this database does not show may have replaced the row.
-        let knows_live_rows = finished.and_then(|row| revision(&row)) >= Some(compacted)
-            || is_whole && newest >= Some(compacted);
+        let knows_live_rows = is_compacted || is_whole && newest >= Some(compacted);
         for row in last_rows.values().filter(|_| knows_live_rows) {
-            if is_put(row)
-                && self.other.get(schema::KEY, row)?.is_none()
-                && self.intact(schema::KEY, row)?.is_some()
-            {
+            if is_put(row) && self.other.get(schema::KEY, row)?.is_none() {
                 return Ok(Some(Bytes::copy_from_slice(row)));
             }
         }
