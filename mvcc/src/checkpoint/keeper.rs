@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::panic::on_panic;
 
 /// The most that a `Db` replays after a crash, unless checkpoints are larger than that.
-const MAX_INTERVAL_BYTES: u64 = 32 << 20;
+const MAX_INTERVAL_BYTES: u64 = 16 << 20;
 const MIN_INTERVAL_BYTES: u64 = 2 << 10;
 
 /// Closing a `Db` leaves less than this to the next open. It reads that faster than a checkpoint can be written.
@@ -24,8 +24,8 @@ const TINY_ROWS: u64 = 1000;
 /// A node takes about this many times its stored size in memory.
 const EXPANSION: u64 = 8;
 
-/// The backlog between two checkpoints. It grows with `written`, the size of the last one, which keeps the cost per
-/// write constant.
+/// The backlog between two checkpoints. It grows with `written`, the size of the last one, which bounds the cost per
+/// write.
 fn interval(core: &Core, written: u64) -> u64 {
     match core.checkpoints.role {
         Role::Store => {
@@ -34,9 +34,10 @@ fn interval(core: &Core, written: u64) -> u64 {
                 .max(written / 16)
                 .max(1)
         }
-        Role::Db { budget, .. } => (budget as u64 / 4)
-            .clamp(MIN_INTERVAL_BYTES, MAX_INTERVAL_BYTES)
-            .max(written.saturating_mul(2)),
+        Role::Db { budget, .. } => {
+            let base = (budget as u64 / 4).clamp(MIN_INTERVAL_BYTES, MAX_INTERVAL_BYTES);
+            base + 3 * written.saturating_sub(base)
+        }
     }
 }
 
