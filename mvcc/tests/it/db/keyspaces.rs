@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use fastrand::Rng;
-use varve_mvcc::{Db, Error, Event, KeySource, KeyspaceView, Result, WatchOptions, WriteBatch};
+use varve_mvcc::{
+    Db, EngineKind, Error, Event, KeySource, KeyspaceView, Result, WatchOptions, WriteBatch,
+};
 use varve_vfs::Fault;
 
 use super::support::{ENGINES, Fixture, ready, texts};
@@ -249,6 +251,29 @@ fn an_interrupted_drop_leaves_the_last_keys_and_can_be_repeated() {
             assert_eq!(db.drop_keyspace("a").unwrap(), left > 0);
             assert_eq!(db.keyspaces().unwrap(), ["b"]);
         }
+    }
+}
+
+#[test]
+fn a_drop_frees_a_full_disk() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let db = fixture.open();
+        fill(&db, "a", 6000, 100);
+        drop(db);
+        let db = fixture.open();
+        fixture.disk.limit_space(Some(fixture.disk.used_bytes()));
+        // A small LSM database reserves as much space as its data takes.
+        assert!(engine == EngineKind::Lsm || db.keyspace("a").clear().unwrap_err().is_shortage());
+        let mut left = 6000;
+        while let Err(error) = db.drop_keyspace("a") {
+            let now_left = db.keyspace("a").len().unwrap();
+            assert!(error.is_shortage() && now_left < left, "{engine}: {error}");
+            left = now_left;
+            db.compact(db.revision()).unwrap();
+            db.reclaim().unwrap();
+        }
+        assert!(db.is_empty().unwrap());
     }
 }
 
