@@ -270,7 +270,9 @@ impl<'a> Sorter<'a> {
             return Ok(());
         };
         let mut index = Cells::new(shared_len(first, &self.last));
-        cells.iter().for_each(|(key, spot)| index.push(key, *spot));
+        for (key, spot) in &cells {
+            index.push(key, *spot);
+        }
         let extent = put_index(&mut open.blocks, self.bucket, &index);
         open.drafts.push(Draft {
             tag: self.tag,

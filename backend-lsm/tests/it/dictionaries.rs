@@ -49,7 +49,9 @@ fn batches() -> [Batch; 2] {
 /// A store with a sealed log that is not compressed yet.
 fn logged(disk: &SimFs) -> LsmEngine {
     let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), options());
-    batches().iter().for_each(|batch| db.commit(batch).unwrap());
+    for batch in batches() {
+        db.commit(&batch).unwrap();
+    }
     db
 }
 
@@ -211,11 +213,11 @@ fn a_crash_or_a_full_disk_while_changing_the_version_loses_nothing() {
             }
             let failing = disk.op_count() + op;
             disk.fail_at(failing, fault);
-            let _ = if is_upgrade {
+            drop(if is_upgrade {
                 db.maintain()
             } else {
                 db.reclaim().map(drop)
-            };
+            });
             for rule in CrashRule::ALL {
                 let (image, what) = (
                     disk.crash_image(rule, op),
@@ -314,9 +316,9 @@ fn a_bit_flip_never_gives_a_wrong_value_and_one_in_a_dictionary_loses_none() {
     assert!(detected > 10, "{detected}");
 
     drop(warm);
-    copies
-        .iter()
-        .for_each(|copy| disk.spoil(path, copy.start + 50).unwrap());
+    for copy in copies {
+        disk.spoil(path, copy.start + 50).unwrap();
+    }
     assert!(failures(&open(&disk.shared(), DB.as_ref(), options())) > 30);
     assert_eq!(salvage(&disk, &expected), (1, true));
 }

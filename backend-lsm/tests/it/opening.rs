@@ -84,13 +84,8 @@ fn session(disk: &SimFs, work: impl FnOnce(&LsmEngine)) -> [u64; 2] {
 fn a_session_after_a_clean_shutdown_reads_and_writes_little() {
     let disk = SimFs::new();
     let get = |db: &LsmEngine| {
-        drop(
-            db.snapshot()
-                .unwrap()
-                .get(KEY, &revision(1))
-                .unwrap()
-                .unwrap(),
-        )
+        let found = db.snapshot().unwrap().get(KEY, &revision(1));
+        assert!(found.unwrap().is_some());
     };
     // Their log is short, but replaying it would read every cell.
     let mut deletes = Batch::new();
