@@ -118,6 +118,8 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         .unwrap_or(LSM_LOCK.as_ref());
     let pinned = pin_dir(&options.fs, &home, locked).map_err(io_error("resolve", &home))?;
     let access = Access {
+        #[cfg(feature = "lsm")]
+        compression: options.compression,
         read_only: options.is_read_only,
         is_file,
         is_linked: links::has_other_names(&*options.fs, &file),
@@ -158,6 +160,8 @@ type Opener = fn(&DynFs, &Path, Access) -> varve_backend::Result<EngineAndLog>;
     expect(dead_code, reason = "only a B+tree is a file")
 )]
 struct Access {
+    #[cfg(feature = "lsm")]
+    compression: u8,
     read_only: bool,
     /// The user named a single file.
     is_file: bool,
@@ -192,12 +196,15 @@ fn opener(kind: EngineKind) -> Option<Opener> {
             let options = LsmOptions {
                 read_only: access.read_only,
                 lock_wait: LOCK_WAIT,
+                compression: access.compression.into(),
+                // Recovery reads up to one segment.
+                segment_bytes: 32 << 20,
+                cache_bytes: 8 << 20,
                 ..LsmOptions::default()
             };
-            Ok((
-                Arc::new(LsmEngine::open(Arc::clone(fs), path, options)?),
-                None,
-            ))
+            let engine = LsmEngine::open_with_dictionaries(Arc::clone(fs), path, options)?;
+            engine.set_row_cache_limit(32 << 20);
+            Ok((Arc::new(engine), None))
         }),
         #[cfg(not(all(feature = "btree", feature = "lsm")))]
         _ => None,

@@ -24,6 +24,8 @@ pub struct DbOptions {
     pub(super) fs: varve_vfs::DynFs,
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub(super) access: FileAccess,
+    #[cfg(feature = "lsm")]
+    pub(super) compression: u8,
     pub(super) is_read_only: bool,
     pub(super) index_memory: usize,
     pub(super) durability: Durability,
@@ -40,6 +42,8 @@ impl Default for DbOptions {
             fs: varve_vfs::RealFs::shared(),
             #[cfg(any(feature = "btree", feature = "lsm"))]
             access: FileAccess::default(),
+            #[cfg(feature = "lsm")]
+            compression: 1,
             is_read_only: false,
             index_memory: 128 << 20,
             durability: Durability::Immediate,
@@ -68,6 +72,32 @@ impl DbOptions {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn engine(mut self, engine: EngineKind) -> Self {
         self.engine = Some(engine);
+        self
+    }
+
+    /// Sets the zstd level (1 to 22) of the LSM engine, or turns compression off (0). The default is 1. The B+tree does not
+    /// compress.
+    ///
+    /// Commits are never compressed. Rows are when their file is rewritten, and after a second without commits if that
+    /// saves a third. Higher levels take longer to write.
+    ///
+    /// Varve 0.2 cannot open a database that has been compressed with a dictionary. With a level of 0,
+    /// [`reclaim`](crate::Db::reclaim) converts it back.
+    ///
+    /// ```
+    /// use varve_mvcc::{Db, EngineKind};
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    ///
+    /// let db = Db::options().engine(EngineKind::Lsm).compression(3).open(path)?;
+    /// db.put("text", "again and ".repeat(100_000))?;
+    /// db.reclaim()?; // instead of waiting for the background thread
+    /// assert!(db.size_on_disk()? < 100_000);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    #[cfg(feature = "lsm")]
+    pub fn compression(mut self, level: u8) -> Self {
+        self.compression = level;
         self
     }
 

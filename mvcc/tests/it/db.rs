@@ -5,6 +5,7 @@ mod any_index;
 mod any_key;
 mod any_log;
 mod collections;
+mod compression;
 mod crash;
 mod files;
 mod footprint;
