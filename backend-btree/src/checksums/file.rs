@@ -6,12 +6,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use varve_backend::bbolt::Meta;
-use varve_backend::{Error, Result, Stamp};
+use varve_backend::{Error, ErrorKind, Result, Stamp};
 use varve_vfs::{DynFs, OpenOptions, parent_dir};
 
 use super::checkpoint::{Checkpoint, MIN_TAIL_BYTES};
 use super::meta_copy::MetaCopy;
-use super::record::{ENTRY_LEN, LogFile, Reader, Writer};
+use super::record::{ENTRY_LEN, LogFile, REMEDY, Reader, Writer};
 use super::replay::replay;
 use super::space::{StoredSpace, Summary, freed_entries};
 use super::{CHUNK_PAGES, RunChecksum, Table, position, stamp};
@@ -192,7 +192,14 @@ impl ChecksumFile {
     pub(crate) fn verify(&self, pages: u64) -> Result<()> {
         if self.is_stored() {
             let log = self.open(&self.path, OpenOptions::read_only())?;
-            replay(&log, 0, (self.token, pages), false)?;
+            match replay(&log, 0, (self.token, pages), false) {
+                // The next opening may skip that record, and would then not name the remedy.
+                Err(error) if error.is_corruption() => {
+                    let what = format!("{error}; {REMEDY}");
+                    return Err(ErrorKind::Content { what }.into());
+                }
+                replayed => drop(replayed?),
+            }
         }
         Ok(())
     }
@@ -216,19 +223,23 @@ impl ChecksumFile {
     }
 
     /// The meta page and token of the commit after `previous`, if the log has all its records and a copy.
-    pub(crate) fn commit_after(&self, previous: &Meta, token: u64) -> Result<Option<(Meta, u64)>> {
+    pub(crate) fn commit_after(&self, previous: &Meta, at: LogRef) -> Result<Option<(Meta, u64)>> {
         let exists = self.fs.exists(&self.path);
         if !exists.map_err(|error: io::Error| Error::io("stat", &self.path, error))? {
             return Ok(None);
         }
         let log = self.open(&self.path, OpenOptions::read_only())?;
-        let (mut reader, mut copy) = (Reader::at(&log, 0)?, MetaCopy::default());
-        while let Ok(record) = reader.next()? {
-            record.entries().for_each(|entry| copy.read(entry));
-            if record.token != 0
-                && let Some(meta) = copy.after(previous, token)
-            {
-                return Ok(Some((meta, record.token)));
+        // `load` succeeds despite corruption before the checkpoint, so that must not end this search either.
+        let checkpoint = Some(at.checkpoint).filter(|offset| *offset > 0);
+        for offset in checkpoint.into_iter().chain([0]) {
+            let (mut reader, mut copy) = (Reader::at(&log, offset)?, MetaCopy::default());
+            while let Ok(record) = reader.next()? {
+                record.entries().for_each(|entry| copy.read(entry));
+                if record.token != 0
+                    && let Some(meta) = copy.after(previous, at.token)
+                {
+                    return Ok(Some((meta, record.token)));
+                }
             }
         }
         Ok(None)

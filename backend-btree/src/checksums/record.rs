@@ -18,6 +18,7 @@ pub(super) const ENTRY_LEN: usize = 16;
 const RECORD_ENTRIES: usize = 4096;
 const READ_BYTES: usize = 32 << 10;
 
+pub(super) const REMEDY: &str = "to accept the data without verifying it, delete that file";
 const TRUNCATED: &str = "a truncated record";
 const WRONG_CRC: &str = "a record with a wrong CRC";
 
@@ -52,8 +53,7 @@ impl LogFile {
     /// Passes the entries of a record to `each`.
     pub(super) fn read_at(&self, location: Location, each: impl FnMut(RunChecksum)) -> Result<()> {
         let wrong = |found: &str| {
-            let found =
-                format!("{found}; to accept the data without verifying it, delete that file");
+            let found = format!("{found}; {REMEDY}");
             let expected = "the record that its checkpoint refers to";
             corrupt(&self.path, location.offset, "checksum log", expected, found)
         };

@@ -34,7 +34,7 @@ pub(super) fn recover_meta(
     if stored.token == 0 || Meta::decode(&page).is_ok() {
         return Ok(stored);
     }
-    let Some((meta, token)) = checksums.commit_after(&opened.meta, stored.token)? else {
+    let Some((meta, token)) = checksums.commit_after(&opened.meta, stored)? else {
         return Ok(stored);
     };
     check_meta(&meta, path, opened.file_len)?;

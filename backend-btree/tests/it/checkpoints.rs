@@ -228,6 +228,21 @@ fn a_flipped_bit_in_the_log_is_reported_or_harmless() {
 }
 
 #[test]
+fn corruption_before_the_checkpoint_does_not_hide_the_copy_of_a_lost_meta_page() {
+    let fs = sample();
+    let expected = content(&*open(&fs).unwrap().snapshot().unwrap()).unwrap();
+    overwrite(&fs, "/db", newest_meta(&fs).0, &[0; 512]);
+    fs.spoil(SUMS.as_ref(), 2000).unwrap();
+    let db = open(&fs).unwrap();
+    assert!(content(&*db.snapshot().unwrap()).unwrap() == expected);
+    let error = db.scrub(ScrubPosition::default(), 1 << 20).unwrap_err();
+    assert!(
+        error.is_corruption() && error.to_string().contains("delete that file"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_wrong_checkpoint_offset_is_harmless() {
     let fs = sample();
     let (meta, checkpoint) = newest_meta(&fs);
