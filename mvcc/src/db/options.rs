@@ -141,7 +141,7 @@ impl DbOptions {
         self
     }
 
-    /// Sets whether files are read through memory maps, which is the default on 64-bit Unix systems.
+    /// Sets whether files are read through memory maps, which is the default on 64-bit Linux and macOS.
     ///
     /// Without them, reads are slower, because they use system calls. In return, a failing disk or a truncated file causes
     /// an error instead of `SIGBUS`, no handler for that signal is installed, and the files take no address space.
