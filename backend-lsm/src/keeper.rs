@@ -391,13 +391,6 @@ impl Keeper {
         self.forgotten.extend::<BTreeMap<_, _>>(gone);
     }
 
-    /// Bytes of closed files that hold no living pair of the recorded state.
-    fn dead_bytes(&self) -> u64 {
-        let live: u64 = self.base.iter().map(|(_, c)| c.live_stored_bytes()).sum();
-        let len: u64 = self.files.values().map(FileState::data_len).sum();
-        len.saturating_sub(live)
-    }
-
     fn remove_files(&mut self, store: &Store) -> Result<()> {
         debug_assert!(
             !self.manifest.is_stale(),
@@ -421,11 +414,6 @@ impl Keeper {
         }
         self.let_go();
         let given_back: u64 = self.forgotten.values().map(|file| file.len).sum();
-        if given_back > written + written / 16 {
-            self.idle_dead = 0;
-        } else if !job.is_merge {
-            self.idle_dead = self.dead_bytes();
-        }
         if store.options.seeded.removes_early() && !self.manifest.is_stale() {
             self.remove_files(store)?;
         }
@@ -451,6 +439,11 @@ impl Keeper {
         }
         store.publish(newest);
         drop(writer);
+        if given_back > written + written / 16 {
+            self.idle_dead = 0;
+        } else if !job.is_merge {
+            self.idle_dead = self.dead_bytes(store);
+        }
         saved?;
         self.remove_files(store)
     }

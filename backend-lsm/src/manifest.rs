@@ -25,7 +25,7 @@ use crate::content::dead::{CHUNK_WORDS, Chunk, Dead};
 use crate::content::memory::Change;
 use crate::content::run::{Run, Slot};
 use crate::file::{DataFile, corrupt};
-use crate::format::block::{Blocks, Kind, Place};
+use crate::format::block::{Blocks, Header, Kind, Place, verify};
 use crate::format::pairs::{self, Pairs};
 use crate::format::wire::{Reader, put_u32, put_u64};
 use crate::log::{Format, Head, Log, Record};
@@ -199,15 +199,16 @@ impl Manifest {
         let layout = self.layout;
         let is_short = layout.end <= 2 * layout.whole_bytes + SLACK_BYTES.min(segment_bytes);
         let can_append = is_short && layout.format == format_for(state);
-        let Some(file) = self.file.take().filter(|_| can_append) else {
+        let mut file = self.file.take().filter(|_| can_append);
+        if let Some(resumed) = file.as_deref().filter(|_| !self.is_synced) {
+            self.is_synced = self.sync_again(resumed)?;
+        }
+        file.take_if(|_| !self.is_synced);
+        let Some(file) = file else {
             let dir = varve_vfs::parent_dir(&self.path);
             *self = Self::create(&self.fs, &dir, state, buckets)?;
             return Ok(());
         };
-        if !self.is_synced {
-            self.sync_again(&*file)?;
-            self.is_synced = true;
-        }
         let bytes = edit(layout.end, layout.edits + 1, state, buckets, &self.dead);
         self.write_durably(&*file, &bytes, layout.end)?;
         self.file = Some(file);
@@ -229,17 +230,38 @@ impl Manifest {
     }
 
     /// Repeats the last step of the previous process, whose sync may have failed: the rename, or the appended edit.
-    fn sync_again(&self, file: &dyn File) -> Result<()> {
+    ///
+    /// Returns false if that edit is no longer intact. After a failed sync, it is lost once the kernel evicts its pages.
+    fn sync_again(&self, file: &dyn File) -> Result<bool> {
         let Layout { last, end, .. } = self.layout;
         let io = |op| move |e| Error::io(op, &self.path, e);
         if self.layout.edits == 1 {
             let synced = self.fs.sync_dir(&varve_vfs::parent_dir(&self.path));
-            return synced.map_err(io("sync the parent directory of"));
+            synced.map_err(io("sync the parent directory of"))?;
+            return Ok(true);
         }
         let mut bytes = vec![0; usize::try_from(end - last).unwrap_or(usize::MAX)];
         file.read_exact_at(&mut bytes, last).map_err(io("read"))?;
-        self.write_durably(file, &bytes, last)
+        if !is_intact(&bytes, last) {
+            return Ok(false);
+        }
+        self.write_durably(file, &bytes, last).map(|()| true)
     }
+}
+
+/// Whether the bytes that were read at `offset` are a sequence of valid blocks.
+fn is_intact(mut bytes: &[u8], mut offset: u64) -> bool {
+    while !bytes.is_empty() {
+        let place = Place { file: 0, offset };
+        let rest = Header::read(bytes, place).and_then(|header| {
+            verify(bytes.get(..header.block_len())?, place).ok()?;
+            offset += header.span();
+            bytes.get(usize::try_from(header.span()).ok()?..)
+        });
+        let Some(rest) = rest else { return false };
+        bytes = rest;
+    }
+    true
 }
 
 /// The parts in sealed files that have dead pairs.

@@ -53,6 +53,8 @@ impl Keeper {
             Err(error) if error.is_closed() => return Ok(false),
             // Each further attempt would fill the disk for a moment.
             Err(error) if is_shortage(&error) => None,
+            // Reads, `check` and `scrub` report it. Optional work must not stop all commits after every open.
+            Err(error) if error.is_corruption() => None,
             job => job?,
         };
         self.untested_from = number + 1;

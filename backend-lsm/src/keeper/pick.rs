@@ -108,6 +108,11 @@ impl Keeper {
         pieces
     }
 
+    /// The dead bytes in closed files. This must count as [`emptiest`](Self::emptiest) does, or it would repeat a useless rewrite.
+    pub(super) fn dead_bytes(&self, store: &Store) -> u64 {
+        totals(&self.usage(&store.newest().buckets)).1
+    }
+
     /// The emptiest of `candidates`, if their dead data is too large a share of all files.
     fn emptiest(
         &self,
@@ -129,7 +134,8 @@ impl Keeper {
         by_life.sort_by_key(|(number, file)| (file.per_mille(), **number));
         let (mut bytes, limit) = (0, store.file_target());
         let picked = by_life.into_iter().take_while(|(_, file)| {
-            let fits = bytes == 0 || bytes + file.live_bytes <= limit;
+            // A tiny file is mostly overhead, so it sorts first, but rewriting it alone frees nothing.
+            let fits = bytes <= limit / 64 || bytes + file.live_bytes <= limit;
             bytes += file.live_bytes;
             fits && file.per_mille() <= average
         });

@@ -11,7 +11,8 @@ use crate::reserve::{defer_shortage, is_disk_full};
 use crate::store::Store;
 
 impl Keeper {
-    /// Rewrites every file that would shrink. A full disk is an error only if no space could be freed.
+    /// Rewrites every file that would shrink. A full disk is an error only if no space could be freed, or if it
+    /// prevents the conversion to format 1.
     pub(crate) fn reclaim(&mut self, store: &Store) -> Result<()> {
         if !self.is_worth_reclaiming(store) {
             return Ok(());
@@ -19,10 +20,14 @@ impl Keeper {
         let size = || store.file_bytes.load(Ordering::Relaxed);
         let size_before = size();
         let mut result = self.reclaim_all(store);
-        if result.as_ref().is_err_and(is_disk_full) {
+        let disk_full = result.clone().err().filter(is_disk_full);
+        if disk_full.is_some() {
             result = self.reclaim_file_by_file(store);
         }
         store.refill_reserve();
+        if let Some(error) = disk_full.filter(|_| self.has_unwanted_format(store)) {
+            return result.and(Err(error));
+        }
         match result {
             // Snapshots may pin the freed space, so that only a later call can continue.
             Err(error) if is_disk_full(&error) && size() < size_before => Ok(()),
@@ -72,6 +77,12 @@ impl Keeper {
         let open = store.writer.lock().log.as_ref().map_or(0, |log| log.end);
         total.saturating_sub(live) > LEAST
             || (store.options.compression > 0 && raw + open > 4 * LEAST)
-            || self.files.values().any(|file| is_unwanted(file, store))
+            || self.has_unwanted_format(store)
+    }
+
+    /// A forgotten file counts too, because the manifest may still list it.
+    fn has_unwanted_format(&self, store: &Store) -> bool {
+        let mut files = self.files.values().chain(self.forgotten.values());
+        files.any(|file| is_unwanted(file, store))
     }
 }

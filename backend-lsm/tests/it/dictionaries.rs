@@ -135,6 +135,35 @@ fn a_log_that_does_not_shrink_is_sampled_once() {
     assert!(!db.check().is_sound());
 }
 
+#[test]
+fn a_corrupt_log_is_not_compressed_and_does_not_stop_commits() {
+    let disk = SimFs::new();
+    let db = logged(&disk);
+    let log = db.segments().remove(0).name;
+    disk.spoil(&Path::new(DB).join(&log), 15_000).unwrap();
+    db.maintain().unwrap();
+    db.commit(&orders(200, 201)).unwrap();
+    assert_eq!(db.segments()[0].name, log);
+    assert!(scrub(&db).is_err() && !db.check().is_sound());
+}
+
+#[test]
+fn a_conversion_to_version_1_that_does_not_fit_fails() {
+    let disk = SimFs::new();
+    let db = open_with_dictionaries(&disk.shared(), DB.as_ref(), options());
+    db.commit(&orders(0, 1000)).unwrap();
+    db.reclaim().unwrap();
+    drop(db);
+    let db = open(&disk.shared(), DB.as_ref(), uncompressed());
+    disk.limit_space(Some(disk.used_bytes() + 20_000));
+    assert!(db.reclaim().unwrap_err().is_shortage());
+    assert_eq!(version(&disk), 2);
+    disk.limit_space(None);
+    db.reclaim().unwrap();
+    assert_is_version_1(&disk);
+    assert!(content(&*db.snapshot().unwrap()).unwrap() == states([orders(0, 1000)])[1]);
+}
+
 /// The server opens its store like this, so it can roll back to a release without version 2.
 #[test]
 fn a_plain_open_writes_only_version_1() {

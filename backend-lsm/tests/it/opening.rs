@@ -116,6 +116,46 @@ fn a_pause_in_the_commits_shortens_the_recovery() {
     assert!(read < 64 << 10, "{read}");
 }
 
+/// Sealing early leaves tiny files, which look emptier than any other.
+#[test]
+fn a_tiny_file_is_not_rewritten_forever_instead_of_a_large_one() {
+    let disk = SimFs::new();
+    let db = open(&disk.shared(), DB.as_ref(), options());
+    for (batch, copy) in [
+        (revisions(0, 1, 10), "/a"),
+        (revisions(1, 100, 60_000), "/b"),
+    ] {
+        db.commit(&batch).unwrap();
+        db.checkpoint(copy.as_ref()).unwrap();
+    }
+    let mut deletes = Batch::new();
+    (1..30).for_each(|n| deletes.delete(KEY, revision(n)));
+    db.commit(&deletes).unwrap();
+    // This ends an endless loop.
+    disk.fail_at(disk.op_count() + 1000, Fault::Crash);
+    db.maintain().unwrap();
+    assert!(db.sizes().total_bytes < 75 * 60_000, "{:?}", db.segments());
+}
+
+/// If the sync of the closing edit failed, the kernel may evict its pages while the next session runs.
+#[test]
+fn a_closing_edit_that_disappears_after_the_next_open_is_not_corruption() {
+    let (disk, path) = (SimFs::new(), Path::new(DB).join("manifest"));
+    let len = || disk.read(&path).unwrap().len();
+    let mut start = 0;
+    session(&disk, |db| {
+        db.commit(&revisions(0, 3, 10)).unwrap();
+        start = len();
+    });
+    session(&disk, |db| {
+        let file = disk.open(&path, OpenOptions::read_write()).unwrap();
+        let zeros = vec![0; len() - start];
+        file.write_all_at(&zeros, start as u64).unwrap();
+        db.commit(&revisions(3, 4, 10)).unwrap();
+    });
+    session(&disk, |db| assert_eq!(db.check().pairs, 4));
+}
+
 /// Each session is followed by a clean shutdown. The second one seals its log.
 fn sessions() -> Vec<Batch> {
     let mut long = revisions(3, 8, 55_000);
