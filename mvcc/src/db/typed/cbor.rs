@@ -9,12 +9,15 @@ use serde::de::DeserializeOwned;
 
 use super::value::{CodecError, ValueCodec};
 
-/// A [`ValueCodec`] that stores any serde type as CBOR (RFC 8949). It needs the `serde` feature.
+/// A [`ValueCodec`] that stores serde types as CBOR (RFC 8949). It needs the `serde` feature.
 ///
 /// CBOR stores field names and the kind of each value, so a value that does not fit `T` is an
-/// [`Error::Decode`](crate::Error::Decode), and so is one that is nested over 256 levels deep. What fits follows serde's
-/// rules, which let a struct evolve: unknown fields are ignored unless it has `#[serde(deny_unknown_fields)]`, and a missing
-/// `Option` is `None`. As in JSON, `Some(None)` and `Some(())` are read as `None`.
+/// [`Error::Decode`](crate::Error::Decode). What fits follows serde's rules, which let a struct evolve: unknown fields are
+/// ignored unless it has `#[serde(deny_unknown_fields)]`, and a missing `Option` is `None`. As in JSON, `Some(None)` and
+/// `Some(())` are read as `None`.
+///
+/// A put also decodes its value, and returns [`Error::Encode`](crate::Error::Encode) if that fails. Examples are values nested
+/// over 256 levels deep, and a `u128` or an IP address under `#[serde(tag)]` or `#[serde(flatten)]`.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -46,6 +49,8 @@ impl<T: Serialize + DeserializeOwned> ValueCodec for Cbor<T> {
             ciborium::ser::Error::Io(error) => error.to_string(),
             ciborium::ser::Error::Value(reason) => reason,
         })?;
+        // Serde does not guarantee a round trip, and whether one works can depend on the value.
+        Self::decode(&bytes).map_err(|error| format!("it could not be read back: {error}"))?;
         Ok(bytes.into())
     }
 

@@ -366,3 +366,24 @@ fn cbor_values_round_trip_and_reject_other_types() {
     assert!(matches!(rejected, Err(Error::Encode { .. })));
     assert_eq!(db.revision(), revision);
 }
+
+#[test]
+fn a_cbor_value_that_could_not_be_read_back_is_not_written() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    #[serde(tag = "kind")]
+    enum Job {
+        Sleep { seconds: u8 },
+        Cancel { id: u128 },
+        Ping { host: std::net::IpAddr },
+    }
+    let db = Db::in_memory().unwrap();
+    let jobs = db.keyspace("jobs").typed::<u8, Cbor<Job>>();
+    jobs.put(1, &Job::Sleep { seconds: 1 }).unwrap();
+    let host = [192, 0, 2, 1].into();
+    for job in [Job::Cancel { id: 1 }, Job::Ping { host }] {
+        let error = jobs.put(1, &job).unwrap_err();
+        assert!(matches!(error, Error::Encode { .. }), "{error}");
+        assert!(error.to_string().contains("read back"), "{error}");
+    }
+    assert_eq!(jobs.get(1).unwrap(), Some(Job::Sleep { seconds: 1 }));
+}
