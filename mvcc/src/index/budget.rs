@@ -112,6 +112,9 @@ impl Index {
             self.usage.is_paged |= eviction.excess < excess;
             self.tree.pin.outdate();
             self.tree.pin = ledger.pin(&pager);
+        } else {
+            // The measurement omits what only snapshots hold, so each trim would grant them another budget.
+            self.tree.pin = self.tree.pin.renew();
         }
         pager.measured(bytes);
         self.usage.limit = if bytes > budget - budget / 8 {

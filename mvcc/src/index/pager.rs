@@ -67,8 +67,9 @@ pub(crate) struct Pager {
 #[derive(Debug)]
 pub(crate) struct Pin {
     pub pager: Arc<Pager>,
-    generation: u64,
-    /// Nodes were evicted since. What this pin's trees load would escape the next trim, so they keep nothing.
+    /// The ledger protects it while any reference is left.
+    generation: Arc<u64>,
+    /// The writer's tree has another pin. What this pin's trees load could escape the next trim, so they keep nothing.
     is_outdated: AtomicBool,
 }
 
@@ -226,6 +227,16 @@ impl Pager {
 impl Pin {
     pub(super) fn outdate(&self) {
         self.is_outdated.store(true, Relaxed);
+    }
+
+    /// Outdates this pin, and returns another one of its generation. This does not wait for the ledger.
+    pub(super) fn renew(&self) -> Arc<Self> {
+        self.outdate();
+        Arc::new(Self {
+            pager: Arc::clone(&self.pager),
+            generation: Arc::clone(&self.generation),
+            is_outdated: AtomicBool::new(false),
+        })
     }
 
     /// Decides whether a reader keeps a node of `bytes` that it has loaded.

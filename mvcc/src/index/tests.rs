@@ -352,3 +352,34 @@ fn long_histories_get_leaves_of_their_own() {
     assert!(index.memory_bytes() < 100 << 10, "{}", index.memory_bytes());
     assert_eq!(index.view().count_writes(-1, 1000), Ok(64 * 998 + 1));
 }
+
+#[test]
+fn a_snapshot_that_scans_beside_a_writer_keeps_at_most_one_budget() {
+    const BUDGET: usize = 64 << 10;
+    let put = |index: &mut Index, n, main| {
+        let revision = Revision::new(main, n);
+        index
+            .put((&numbered(n), &[]), revision, true, |_| 1)
+            .unwrap();
+    };
+    let engine = engine();
+    let pager = Pager::new(Some(&engine), Some(BUDGET));
+    let mut index = Index::empty(&pager);
+    (0..30_000).for_each(|n| put(&mut index, n, 2));
+    index.view().flush(2, &mut pager.ledger()).unwrap();
+    let root = pager.ledger().root().unwrap();
+    pager.measured(0);
+
+    let mut index = Index::open(&pager, &root).unwrap();
+    let snapshot = index.view();
+    for n in (0..30_000).step_by(50) {
+        // The first write copies the root, so the writer no longer sees what the snapshot loads.
+        put(&mut index, 0, 3 + n);
+        if index.needs_trim() {
+            index.trim(3 + n);
+        }
+        assert!(snapshot.get(&numbered(n), 2).unwrap().is_some());
+    }
+    let bytes = snapshot.tree.measure().heap_bytes;
+    assert!(bytes < 2 * BUDGET, "{bytes}");
+}

@@ -31,7 +31,8 @@ pub(crate) struct Ledger {
     /// The root of the newest flush.
     root: Option<Arc<Page>>,
     retired: Vec<Retired>,
-    pins: Vec<Weak<Pin>>,
+    /// The generation of each pin.
+    pins: Vec<Weak<u64>>,
     /// The extents that are not nodes.
     records: Vec<Extent>,
 }
@@ -84,11 +85,11 @@ impl Ledger {
     pub(crate) fn pin(&mut self, pager: &Arc<Pager>) -> Arc<Pin> {
         let pin = Arc::new(Pin {
             pager: Arc::clone(pager),
-            generation: self.generation,
+            generation: Arc::new(self.generation),
             is_outdated: AtomicBool::new(false),
         });
         self.pins.retain(|pin| pin.strong_count() > 0);
-        self.pins.push(Arc::downgrade(&pin));
+        self.pins.push(Arc::downgrade(&pin.generation));
         pin
     }
 
@@ -122,7 +123,7 @@ impl Ledger {
     /// Releases the retired pages that no pin protects, and shortens the file if they were at its end.
     pub(crate) fn collect(&mut self, pager: &Pager) {
         let pins = self.pins.iter().filter_map(Weak::upgrade);
-        let pinned: Vec<u64> = pins.map(|pin| pin.generation).collect();
+        let pinned: Vec<u64> = pins.map(|generation| *generation).collect();
         let end_bytes = self.space.end_bytes();
         self.retired.retain(|page| {
             // Pins are in the order of their generations.
