@@ -101,25 +101,34 @@ pub(crate) fn keep_if_due(core: &Core) {
 }
 
 /// Writes a checkpoint of a store that is closing, unless the next open would gain too little.
+///
+/// This replaces a corrupt file, even if only the checkpoint notices it. Otherwise each later open would use it again.
 pub(crate) fn keep_on_closing(core: &Core) {
     let state = &core.checkpoints;
     let mut current = state.current.lock();
+    if state.role.is_read_only() || state.is_closed.swap(true, Ordering::SeqCst) {
+        return;
+    }
+    let is_broken = || core.writer.lock().index.pager().is_broken();
+    if !is_broken() && helps_next_open(core, current.as_ref()) {
+        attempt(core, &mut current);
+    }
+    if is_broken() {
+        core.tend_index(&mut core.writer.lock());
+        attempt(core, &mut current);
+    }
+}
+
+fn helps_next_open(core: &Core, current: Option<&Current>) -> bool {
     let writer = core.writer.lock();
-    let (pager, keys) = (Arc::clone(writer.index.pager()), writer.index.keys() as u64);
-    drop(writer);
-    let has_checkpoint = current.as_ref().is_some_and(|c| c.is_of(&pager));
-    let Backlog { rows, bytes } = state.backlog();
-    let is_wanted = match state.role {
+    let (pager, keys) = (writer.index.pager(), writer.index.keys() as u64);
+    let has_checkpoint = current.is_some_and(|current| current.is_of(pager));
+    let Backlog { rows, bytes } = core.checkpoints.backlog();
+    match core.checkpoints.role {
         Role::Store => rows > 0 || (!has_checkpoint && keys > 0),
-        Role::Db {
-            is_read_only: true, ..
-        } => false,
         Role::Db { .. } if bytes >= CHEAP_BACKLOG.bytes => true,
         Role::Db { .. } if has_checkpoint => rows >= CHEAP_BACKLOG.rows,
         Role::Db { .. } => rows.max(keys) >= TINY_ROWS || pager.has_file(),
-    };
-    if !state.is_closed.swap(true, Ordering::SeqCst) && is_wanted {
-        attempt(core, &mut current);
     }
 }
 

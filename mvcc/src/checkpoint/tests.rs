@@ -291,6 +291,33 @@ fn a_resident_index_replaces_a_file_that_was_corrupted_under_it() {
 }
 
 #[test]
+fn closing_replaces_a_file_that_was_found_corrupt() {
+    for (role, is_found_by_reader) in [(db(0), true), (db(1 << 20), false), (Role::Store, false)] {
+        let disk = filled(role, 1).0.crash_image(CrashRule::KeepAll, 0);
+        let store = open(&disk, role);
+        let current = store.core().checkpoints.current.lock();
+        let tree = current.as_ref().unwrap().manifest.tree.clone();
+        drop(current);
+        let file = disk.open("/db.index".as_ref(), OpenOptions::read_write());
+        let file = file.unwrap();
+        if is_found_by_reader {
+            file.set_len(0).unwrap();
+            store.read().range(&RangeOptions::prefix("")).unwrap();
+        } else {
+            // Only a checkpoint reads this record.
+            file.write_all_at(&[0xff], tree.space.start * 128).unwrap();
+            for _ in 0..64 {
+                store.write().put(key(1), "".into(), 0).unwrap();
+            }
+        }
+        store.close().unwrap();
+        let store = open(&disk.crash_image(CrashRule::LoseUnsynced, 0), role);
+        assert_eq!(status(&store), IndexStatus::Valid, "{role:?}");
+        assert_matches_rows(&store);
+    }
+}
+
+#[test]
 fn a_range_deletion_continues_after_an_unreadable_leaf() {
     let disk = SimFs::new();
     let store = open(&disk, db(0));
