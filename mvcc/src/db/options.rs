@@ -125,7 +125,8 @@ impl DbOptions {
     /// Sets the Unix permission bits of the files that the database creates, including its backups. The default is `0o600`.
     ///
     /// New directories get the same bits, and are searchable wherever they are readable. The process's umask applies, and
-    /// existing files keep their modes. Opening fails unless `mode` has only read and write bits, and both for the owner.
+    /// existing files keep their modes, also where an LSM backup links to them. Opening fails unless `mode` has only read and
+    /// write bits, and both for the owner.
     /// Windows ignores it.
     ///
     /// ```
