@@ -269,7 +269,11 @@ fn an_old_member_does_not_expel_a_restored_one_that_it_had_removed() {
     group.seats[2].stop();
     restore_quorum(&mut group, &backup);
     group.start(2, &ALL, "new");
-    wait_logged(&group, 0, IGNORED);
+    // The old member can exit before the restored one has examined it.
+    wait_for("either member's verdict", || {
+        let has_logged = |seat: usize, text| group.seats[seat].output().contains(text);
+        (has_logged(0, IGNORED) || has_logged(2, STOPPED)).then_some(())
+    });
     group.ctl_at_last(&[0], &["put", "account", "still here"]);
     assert!(!group.seats[0].has_ended());
 }
