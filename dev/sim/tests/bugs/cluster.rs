@@ -16,6 +16,8 @@ fn find(name: &str, set: ActionSet, first: u64, text: &str) -> (Plan, Violation)
         Some((seed, plan, violation))
     });
     let (seed, plan, violation) = found.unwrap_or_else(|| panic!("{name} was not found"));
+    // If this is far beyond `first`, update the table, because the search is slow.
+    println!("seed {seed} finds {name}");
     assert_eq!(
         run_seed(set, seed).err(),
         None,
