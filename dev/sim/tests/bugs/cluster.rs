@@ -7,6 +7,7 @@ use varve_sim::{Violation, explain, judge};
 const SEEDS: u64 = 2000;
 
 /// Returns the first plan from `first` on that fails with `text`. It must pass without the bug.
+#[expect(clippy::print_stdout, reason = "`--show-output` shows the seed")]
 fn find(name: &str, set: ActionSet, first: u64, text: &str) -> (Plan, Violation) {
     let bug = Bug::parse(name).expect("a known bug");
     let found = (first..first + SEEDS).find_map(|seed| {
