@@ -39,44 +39,44 @@ macro_rules! bugs {
 }
 
 bugs! {
-    an_index_committed_apart_from_its_data: IndexApart, Faults, 0, "atomicity:";
+    an_index_committed_apart_from_its_data: IndexApart, Faults, 3, "atomicity:";
     a_snapshot_sent_before_its_commit: SnapshotBeforeCommit, Faults, 17, "atomicity:";
     a_log_released_before_the_database_is_durable: LogReleasedEarly, Faults, 48, "could not open its intact files";
     a_lease_revoked_by_an_old_leader: RevokedByOldLeader, Faults, 70, "leases:";
     a_response_before_the_commit: AnsweredBeforeCommit, Faults, 0, "";
-    a_forgotten_downgrade: ForgottenDowngrade, Faults, 30, "downgrades:";
+    a_forgotten_downgrade: ForgottenDowngrade, Faults, 35, "downgrades:";
     a_permission_checked_only_before_the_commit: PermittedWhenProposed, Faults, 0, "permissions:";
-    a_snapshot_without_v2_keys: SnapshotWithoutV2Keys, Faults, 0, "state machine safety:";
-    an_lsm_file_removed_early: RemovedEarly, Faults, 278, "could not open its intact files";
-    lsm_records_marked_dead_early: DeadEarly, Faults, 26, "";
-    lsm_records_revived_by_a_rewrite: RevivedByRewrite, Faults, 0, "";
+    a_snapshot_without_v2_keys: SnapshotWithoutV2Keys, Faults, 6, "state machine safety:";
+    an_lsm_file_removed_early: RemovedEarly, Faults, 355, "could not open its intact files";
+    lsm_records_marked_dead_early: DeadEarly, Faults, 41, "";
+    lsm_records_revived_by_a_rewrite: RevivedByRewrite, Faults, 9, "";
     an_acknowledgement_before_the_sync: EarlyAck, Faults, 0, "out of range";
-    a_database_ahead_of_the_wal: DatabaseAheadOfWal, Faults, 33, "but the WAL";
+    a_database_ahead_of_the_wal: DatabaseAheadOfWal, Faults, 102, "but the WAL";
     a_double_retry: DoubleRetry, Faults, 0, "applied again";
-    a_vote_after_log_loss: VoteAfterLogLoss, Faults, 346, "a different entry";
-    a_learner_read_without_read_index: LearnerReadWithoutIndex, Faults, 40, "linearizable reads:";
-    a_watch_that_outlives_a_partition: WatchOutlivesPartition, Faults, 145, "stale watch";
-    endless_transfers: EndlessTransfers, Faults, 0, "does not settle";
+    a_vote_after_log_loss: VoteAfterLogLoss, Faults, 476, "a different entry";
+    a_learner_read_without_read_index: LearnerReadWithoutIndex, Faults, 145, "linearizable reads:";
+    a_watch_that_outlives_a_partition: WatchOutlivesPartition, Faults, 150, "stale watch";
+    endless_transfers: EndlessTransfers, Faults, 4, "does not settle";
     an_unvalidated_proposal: UnvalidatedProposal, Faults, 0, "not canonical";
     a_checkpoint_that_ends_a_renewed_lease: RenewalKeepsCheckpoint, Faults, 0, "ended early";
-    a_local_learner_limit: LocalLearnerLimit, Faults, 0, "a different configuration";
-    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 29, "leases:";
-    a_transfer_that_is_published_late: TransferPublishedLate, Faults, 18, "leases:";
+    a_local_learner_limit: LocalLearnerLimit, Faults, 6, "a different configuration";
+    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 39, "leases:";
+    a_transfer_that_is_published_late: TransferPublishedLate, Faults, 35, "leases:";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";
     a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";
-    a_voter_replaced_before_its_rejoin_fails: ReplaceBeforeCheck, Recovery, 14, "had itself replaced";
+    a_voter_replaced_before_its_rejoin_fails: ReplaceBeforeCheck, Recovery, 20, "had itself replaced";
     an_empty_voter_that_keeps_its_id: AnyPeerIsPartner, Recovery, 10, "state machine safety:";
     an_unconfirmed_copy_that_outvotes: UncomparedAgrees, Recovery, 12, "was outvoted";
     a_promotion_that_skips_the_tail: PromotionSkipsTail, Recovery, 62, "different content";
     a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 355, "not healthy";
-    a_wal_of_another_history: FingerprintIgnored, Recovery, 22, "state machine safety:";
-    a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 10, "has revision 1";
-    an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 3, "keeps running beside";
+    a_wal_of_another_history: FingerprintIgnored, Recovery, 25, "state machine safety:";
+    a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 13, "has revision 1";
+    an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 17, "keeps running beside";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
-    members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 0, "state machine safety:";
-    a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 0, "claims an age";
+    members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 3, "state machine safety:";
+    a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 6, "claims an age";
     a_spliced_rollback: IndexIdentifiesEntry, Archive, 0, "exact restore:";
 }
 
