@@ -1,4 +1,4 @@
-//! The LSM engine's compression, and the way back to the format of release 0.2.
+//! The LSM engine's compression, and the downgrade to the format of release 0.2.
 
 use varve_mvcc::{Db, EngineKind};
 use varve_vfs::{Fs as _, SimFs};
