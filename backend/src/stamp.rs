@@ -3,6 +3,9 @@ use std::fmt;
 
 use bytes::Bytes;
 
+/// Precedes a trailer.
+const MARKER: &[u8] = b"\xfftrailer";
+
 /// An opaque value that an engine stores atomically with a commit, such as the identity of the last applied log entry.
 ///
 /// Set it with [`Batch::set_stamp`](crate::Batch::set_stamp) or [`Guard::set_stamp`](crate::Guard::set_stamp), and read it
@@ -51,6 +54,29 @@ impl Stamp {
     /// The bytes that the stamp was created from.
     pub fn as_bytes(&self) -> &[u8] {
         &self.bytes[..self.len]
+    }
+
+    /// Separates the stamp that was set from its [trailer](crate::Guard::set_stamp_trailer), if it has one.
+    pub fn split_trailer(self) -> (Self, Option<[u8; 16]>) {
+        let split = self.as_bytes().split_last_chunk();
+        match split.and_then(|(rest, trailer)| Some((rest.strip_suffix(MARKER)?, trailer))) {
+            Some((stamp, trailer)) => (Self::copy_of(stamp), Some(*trailer)),
+            None => (self, None),
+        }
+    }
+
+    /// Replaces the given parts of `previous`. The trailer is dropped if it does not fit.
+    pub(crate) fn updated(
+        previous: Option<Self>,
+        stamp: Option<Self>,
+        trailer: Option<[u8; 16]>,
+    ) -> Self {
+        let previous = previous.unwrap_or(Self::from_array([])).split_trailer();
+        let stamp = stamp.unwrap_or(previous.0);
+        let trailer = trailer.or(previous.1);
+        trailer
+            .and_then(|trailer| Self::new(&[stamp.as_bytes(), MARKER, &trailer].concat()))
+            .unwrap_or(stamp)
     }
 }
 

@@ -221,6 +221,7 @@ struct Writer {
     tag: u64,
     /// The open batch's stamp.
     stamp: Option<DeferredStamp>,
+    trailer: Option<[u8; 16]>,
     /// Highest tag that is part of a frozen batch.
     frozen_tag: u64,
     /// Batches frozen so far.
@@ -238,6 +239,7 @@ struct Frozen {
     bytes: usize,
     tag: u64,
     stamp: Option<DeferredStamp>,
+    trailer: Option<[u8; 16]>,
     generation: u64,
 }
 

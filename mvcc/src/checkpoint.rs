@@ -87,8 +87,8 @@ fn save(core: &Core, current: &mut Option<Current>) -> io::Result<u64> {
     let binding = match samples {
         None => Binding::new_token(),
         Some(puts) => {
-            core.backend.force_commit().map_err(io::Error::other)?;
-            let binding = Binding::of_rows(&core.backend.view(), revision, puts);
+            let trailer = binding::new_trailer(&core.backend).map_err(io::Error::other)?;
+            let binding = Binding::of_rows(&core.backend.view(), revision, puts, trailer);
             binding.ok_or(io::ErrorKind::Interrupted)?
         }
     };
@@ -167,10 +167,20 @@ fn commit(core: &Core, current: &mut Option<Current>, next: Current) -> io::Resu
     let (binding, journaled) = (next.manifest.binding.clone(), next.manifest.journaled);
     // It stays pinned until the engine has the new token. If that commit fails, a retry may still store the token.
     let previous = current.replace(next);
-    if let Binding::Token(token) = binding {
-        core.backend.begin().set_stamp(token);
-        core.backend.force_commit().map_err(io::Error::other)?;
-        core.checkpoints.set_covered(journaled);
+    match binding {
+        Binding::Token(token) => {
+            core.backend.begin().set_stamp(token);
+            core.backend.force_commit().map_err(io::Error::other)?;
+            core.checkpoints.set_covered(journaled);
+        }
+        Binding::Rows {
+            trailer: Some(trailer),
+            ..
+        } => {
+            core.backend.begin().set_stamp_trailer(trailer);
+            core.backend.force_commit().map_err(io::Error::other)?;
+        }
+        Binding::Rows { .. } => {}
     }
     drop(previous);
     pager.ledger().keep_records(&pager, records);

@@ -315,7 +315,7 @@ impl<'a> WriteTxn<'a> {
         guard.set_tag(index);
     }
 
-    /// Replaces the engine's [`Stamp`] in the same commit.
+    /// Replaces the engine's [`Stamp`] in the same commit. The store may add a [trailer](Stamp::split_trailer).
     pub fn set_stamp(&mut self, stamp: Stamp) {
         self.guard().set_stamp(stamp);
     }

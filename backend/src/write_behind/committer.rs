@@ -12,7 +12,8 @@ use parking_lot::MutexGuard;
 
 use super::{BACKPRESSURE_FACTOR, CommitStats, Frozen, Layer, Published, Queue, Shared, Writer};
 use crate::run::BYTES_PER_PACKED_ROW;
-use crate::{Batch, Error, ErrorKind, Result};
+use crate::stamp::DeferredStamp;
+use crate::{Batch, Error, ErrorKind, Result, Stamp};
 
 /// Approximate memory that an operation uses in addition to its key and value.
 const BYTES_PER_OP: usize = 128;
@@ -130,6 +131,7 @@ impl Shared {
             bytes: writer.bytes,
             tag: writer.tag,
             stamp: writer.stamp.take(),
+            trailer: writer.trailer.take(),
             generation: writer.generation,
         });
         writer.frozen_tag = writer.tag;
@@ -263,8 +265,12 @@ impl Shared {
         for frozen in &work {
             frozen.layer.append_to(&mut batch);
         }
-        if let Some(stamp) = work.iter().rev().find_map(|frozen| frozen.stamp.as_ref()) {
-            batch.set_stamp(stamp.compute());
+        let stamp = work.iter().rev().find_map(|frozen| frozen.stamp.as_ref());
+        let trailer = work.iter().rev().find_map(|frozen| frozen.trailer);
+        if stamp.is_some() || trailer.is_some() {
+            let previous = self.published.read().0.snapshot.stamp();
+            let stamp = stamp.map(DeferredStamp::compute);
+            batch.set_stamp(Stamp::updated(previous, stamp, trailer));
         }
         let engine = Arc::clone(&self.engine.read());
         let began = Instant::now();

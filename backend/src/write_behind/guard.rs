@@ -174,6 +174,14 @@ impl<'a> Guard<'a> {
         }
     }
 
+    /// Appends `trailer` to the stamp of this commit and of all later ones, so that a second layer can mark the store.
+    /// [`Stamp::split_trailer`] reads it. A stamp of over 40 bytes leaves no room for it.
+    pub fn set_stamp_trailer(&mut self, trailer: [u8; 16]) {
+        if self.writer.trailer.replace(trailer).is_none() {
+            self.count(Stamp::MAX_LEN);
+        }
+    }
+
     /// Publishes the writes and releases the guard. Equivalent to dropping it.
     pub fn end(self) {}
 }

@@ -66,3 +66,22 @@ fn replacing_the_engine_drops_a_pending_stamp() {
     backend.force_commit().unwrap();
     assert_eq!(stored(&backend), None);
 }
+
+#[test]
+fn a_stamp_and_its_trailer_are_replaced_independently() {
+    let mut backend = backend(100);
+    let committed = |backend: &Backend| {
+        backend.force_commit().unwrap();
+        let (stamp, trailer) = stored(backend).unwrap().split_trailer();
+        (stamp.as_bytes().to_vec(), trailer)
+    };
+    backend.begin().set_stamp_trailer([1; 16]);
+    assert_eq!(committed(&backend), (vec![], Some([1; 16])));
+    backend = Backend::open(backend.engine(), BackendOptions::manual()).unwrap();
+    backend.begin().set_stamp(Stamp::from_array([7; 40]));
+    assert_eq!(committed(&backend), (vec![7; 40], Some([1; 16])));
+    backend.begin().set_stamp_trailer([2; 16]);
+    assert_eq!(committed(&backend), (vec![7; 40], Some([2; 16])));
+    backend.begin().set_stamp(Stamp::from_array([8; 41]));
+    assert_eq!(committed(&backend), (vec![8; 41], None));
+}

@@ -2,7 +2,7 @@
 
 use std::hash::{BuildHasher as _, RandomState};
 
-use varve_backend::{Direction, Stamp, View};
+use varve_backend::{Backend, Direction, Stamp, View};
 
 use crate::rebuild::rows_between;
 use crate::revision::{Revision, RowKey};
@@ -21,9 +21,11 @@ pub(crate) enum Binding {
     /// A random commit stamp. An engine has it only if it descends from the checkpoint's commit, and if no other program
     /// has written since. `Db` uses this.
     Token(Stamp),
-    /// Checksums of rows that no compaction up to the checkpoint's revision removes. A `Store` uses this, because its
-    /// stamp belongs to its owner.
+    /// A `Store` uses this, because its stamp belongs to its owner. It has checksums of rows that no compaction up to
+    /// the checkpoint's revision removes.
     Rows {
+        /// The stamp's random trailer, which proves as much as a token. `None` if the engine does not store it.
+        trailer: Option<[u8; 16]>,
         /// Of the newest row up to that revision.
         newest: u32,
         /// Of puts that were live then, spread over all keys.
@@ -33,6 +35,28 @@ pub(crate) enum Binding {
 
 pub(super) fn is_token(stamp: Option<Stamp>) -> bool {
     stamp.is_some_and(|stamp| stamp.as_bytes().starts_with(TOKEN_PREFIX))
+}
+
+fn trailer_of(stamp: Option<Stamp>) -> Option<[u8; 16]> {
+    stamp?.split_trailer().1
+}
+
+fn random() -> [u8; 16] {
+    let [high, low] = [0, 1].map(|half| u128::from(RandomState::new().hash_one(half)));
+    (high << 64 | low).to_le_bytes()
+}
+
+/// Commits all writes, and returns a new trailer unless the engine would not store it.
+pub(super) fn new_trailer(backend: &Backend) -> varve_backend::Result<Option<[u8; 16]>> {
+    let is_stored = || {
+        let snapshot = backend.engine().snapshot();
+        snapshot.map(|snapshot| trailer_of(snapshot.stamp()).is_some())
+    };
+    if !is_stored()? {
+        backend.begin().set_stamp_trailer(random());
+    }
+    backend.force_commit()?;
+    Ok(is_stored()?.then(random))
 }
 
 /// The main revision and the checksum of the newest row up to `until`. Both are 0 if there is no row.
@@ -52,16 +76,21 @@ fn checksum(view: &View, put: Revision) -> Option<u32> {
 
 impl Binding {
     pub(super) fn new_token() -> Self {
-        let random = [0, 1].map(|half| RandomState::new().hash_one(half).to_le_bytes());
-        let token = Stamp::new(&[TOKEN_PREFIX, random.as_flattened()].concat());
+        let token = Stamp::new(&[TOKEN_PREFIX, &random()].concat());
         Self::Token(token.expect("it is short enough"))
     }
 
-    pub(super) fn of_rows(view: &View, revision: i64, puts: Vec<Revision>) -> Option<Self> {
+    pub(super) fn of_rows(
+        view: &View,
+        revision: i64,
+        puts: Vec<Revision>,
+        trailer: Option<[u8; 16]>,
+    ) -> Option<Self> {
         let samples = puts
             .into_iter()
             .map(|put| Some((put, checksum(view, put)?)));
         Some(Self::Rows {
+            trailer,
             newest: newest_row(view, revision)?.1,
             samples: samples.collect::<Option<_>>()?,
         })
@@ -77,11 +106,16 @@ impl Binding {
         compacted: i64,
     ) -> bool {
         match self {
-            Self::Token(token) => stamp == Some(*token),
-            Self::Rows { newest, samples } => {
+            Self::Token(token) => stamp.is_some_and(|stamp| stamp.split_trailer().0 == *token),
+            Self::Rows {
+                trailer,
+                newest,
+                samples,
+            } => {
                 let matches = |(put, expected): &(_, u32)| checksum(view, *put) == Some(*expected);
                 // A later compaction may have removed a tombstone that the checkpoint lacks.
                 compacted <= revision
+                    && trailer_of(stamp) == *trailer
                     && newest_row(view, revision).is_some_and(|(_, found)| found == *newest)
                     && samples.iter().all(matches)
             }
@@ -94,8 +128,13 @@ impl Binding {
                 varint::put(out, 0);
                 varint::put_bytes(out, token.as_bytes());
             }
-            Self::Rows { newest, samples } => {
+            Self::Rows {
+                trailer,
+                newest,
+                samples,
+            } => {
                 varint::put(out, 1);
+                varint::put_bytes(out, trailer.as_slice().as_flattened());
                 varint::put(out, u64::from(*newest));
                 varint::put_len(out, samples.len());
                 for (put, checksum) in samples {
@@ -117,6 +156,10 @@ impl Binding {
                 .filter(|token| is_token(Some(*token)))
                 .map(Self::Token),
             1 => Some(Self::Rows {
+                trailer: match input.bytes()? {
+                    [] => None,
+                    trailer => Some(trailer.try_into().ok()?),
+                },
                 newest: input.fitting()?,
                 samples: input.list(sample)?,
             }),

@@ -230,6 +230,50 @@ fn a_checkpoint_is_used_only_for_its_own_history() {
 }
 
 #[test]
+fn a_checkpoint_is_not_used_for_a_copy_that_differs_in_one_key() {
+    for role in [Role::Store, db(0)] {
+        let (original, _store) = filled(role, 1);
+        let [first, second] = ["kk/0700a", "kk/0700b"].map(|name| {
+            let disk = original.crash_image(CrashRule::KeepAll, 0);
+            let store = open(&disk, role);
+            for name in [name, "z"] {
+                store.write().put(name.into(), "".into(), 0).unwrap();
+            }
+            assert!(checkpoint(&store));
+            disk
+        });
+        assert!(has_checkpoint(&with_index(&first, &index_of(&first), role)));
+        assert!(!has_checkpoint(&with_index(
+            &first,
+            &index_of(&second),
+            role
+        )));
+    }
+}
+
+#[test]
+fn a_store_uses_checkpoints_on_an_engine_without_stamps() {
+    let disk = SimFs::new();
+    let open = || {
+        let btree = BtreeOptions {
+            sidecars: true,
+            ..BtreeOptions::default()
+        };
+        let engine = Arc::new(BtreeEngine::open(disk.shared(), "/db", btree).unwrap());
+        let backend = Backend::open(engine, BackendOptions::manual()).unwrap();
+        Store::open_as(backend, options(), Role::Store).unwrap()
+    };
+    let store = open();
+    write(&store, &mut Rng::with_seed(1));
+    store.close().unwrap();
+    drop(store);
+    let store = open();
+    assert_eq!(store.backend().engine().snapshot().unwrap().stamp(), None);
+    assert!(has_checkpoint(&store));
+    assert_matches_rows(&store);
+}
+
+#[test]
 fn an_old_file_is_not_used_after_a_compaction_that_did_not_know_it() {
     for (role, other) in [
         (Role::Store, Role::Store),

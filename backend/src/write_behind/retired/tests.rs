@@ -23,6 +23,7 @@ fn batch(generation: u64, ops: usize, bytes: usize) -> Frozen {
         bytes,
         tag: 0,
         stamp: None,
+        trailer: None,
         generation,
     }
 }

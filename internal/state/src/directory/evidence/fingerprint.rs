@@ -32,6 +32,7 @@ impl Fingerprint {
     }
 
     pub(super) fn decode(stamp: Stamp) -> Option<Self> {
+        let (stamp, _) = stamp.split_trailer();
         let (&[head, cluster_id, index, term, hash], []) = stamp.as_bytes().as_chunks() else {
             return None;
         };
