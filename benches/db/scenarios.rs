@@ -97,7 +97,6 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
     let (keys, limit) = (settings.keys, settings.memory_limit);
     let (table, random) = (Keys::Table(settings.order), Keys::Table(Order::Random));
     let is_tiny = settings.mode == Mode::Tiny;
-    let transaction_keys = if is_tiny { keys } else { 1_000_000 };
     let (tiny_keys, backlog, points) = (4 * keys, keys / 10, keys.div_ceil(10 * SERIES) * 10 * SERIES);
     let beyond_memory = format!("{} MiB of data in {} MiB of memory", 4 * (limit >> 20), limit >> 20);
     vec![
@@ -127,8 +126,8 @@ pub(crate) fn all(settings: &Settings) -> Vec<Scenario> {
             setup("load", run::load),
             row("batch-insert", "Durable batches of 1,000 new keys", Warm(run::insert_batches)).per_key().show(&[Cpu]),
         ]),
-        scenario(table, VALUES, transaction_keys, vec![
-            row("transaction", format!("One transaction of {transaction_keys} new keys"), Fresh(run::load_at_once))
+        scenario(table, VALUES, keys, vec![
+            row("transaction", format!("One transaction of {keys} new keys"), Fresh(run::load_at_once))
                 .required().per_key().show(&[Memory]),
         ]),
         scenario(random, VALUES, keys, vec![

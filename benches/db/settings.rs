@@ -43,7 +43,7 @@ impl Settings {
         } else if has("--long") {
             (Mode::Long, 1_000_000, 10_000, 256)
         } else {
-            (Mode::Quick, 100_000, 400, 64)
+            (Mode::Quick, 100_000, 300, 64)
         };
         // Variables that were exported for a benchmark must not make the tests slow.
         let variable = |name| env::var(name).ok().filter(|_| mode != Mode::Tiny);
