@@ -30,9 +30,9 @@ mod stamp;
 #[cfg(test)]
 mod tests;
 
-/// Part of the format of checkpoints.
-const CHUNK_PAGES: u64 = 1024;
-const CHUNK_LEN: usize = 1024;
+/// Part of the format of checkpoints. A chunk's record takes about 4 KiB, which the first read of one of its pages loads.
+const CHUNK_PAGES: u64 = 256;
+const CHUNK_LEN: usize = 256;
 
 /// The checksum of a run; never zero.
 pub(crate) fn checksum(bytes: &[u8]) -> u32 {

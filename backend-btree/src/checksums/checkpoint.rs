@@ -10,7 +10,7 @@ use crate::live::LivePages;
 
 const FIELD: u32 = 15;
 /// The first word of a record, which has its type and version.
-const DIRECTORY_1: u64 = 0x101;
+const DIRECTORY_2: u64 = 0x201;
 const PAGE_MAP_1: u64 = 0x102;
 
 /// Opening reads at least this much of the log after a checkpoint before another one is worth writing.
@@ -28,7 +28,7 @@ impl Directory {
     /// `None` for any other record.
     pub(super) fn decode(record: &Record<'_>) -> Option<Self> {
         let mut words = record.entries().map_while(|entry| word_of(FIELD, entry));
-        words.next().filter(|word| *word == DIRECTORY_1)?;
+        words.next().filter(|word| *word == DIRECTORY_2)?;
         let mut locations = std::iter::from_fn(|| {
             let (offset, header) = (words.next()?, words.next()?);
             Some(Location { offset, header })
@@ -81,7 +81,7 @@ impl Checkpoint {
         let page_map = writer.record(words.map(fields))?;
         let locations = std::iter::once(&page_map).chain(&chunks);
         let words = locations.flat_map(|location| [location.offset, location.header]);
-        let directory = writer.record(std::iter::once(DIRECTORY_1).chain(words).map(fields))?;
+        let directory = writer.record(std::iter::once(DIRECTORY_2).chain(words).map(fields))?;
         Ok(Self::new(directory.offset, writer.offset, &chunks))
     }
 

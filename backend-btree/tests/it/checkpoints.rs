@@ -12,7 +12,7 @@ use crate::common::{
 };
 
 const SUMS: &str = "/db.sums";
-/// With one row per page, they fill five chunks, and their entries exceed the tail that a checkpoint may have.
+/// With one row per page, they fill 17 chunks, and their entries exceed the tail that a checkpoint may have.
 const ROWS: u64 = 4300;
 
 fn open(fs: &SimFs) -> Result<BtreeEngine> {
@@ -110,7 +110,7 @@ fn a_standalone_engine_conforms_and_keeps_stamps() {
 fn opening_after_a_crash_needs_neither_the_tree_nor_the_table() {
     let fs = sample();
     spoil_a_leaf(&fs);
-    // The log before the checkpoint, and the checkpoint's chunk of the pages from 1,024 on.
+    // The log before the checkpoint, and one of the checkpoint's middle chunks.
     let checkpoint = newest_meta(&fs).1;
     fs.spoil(SUMS.as_ref(), 20).unwrap();
     fs.spoil(SUMS.as_ref(), checkpoint - 40_000).unwrap();

@@ -55,6 +55,31 @@ fn create(batch: &Batch) -> (tempfile::TempDir, std::path::PathBuf) {
 }
 
 #[test]
+fn a_first_get_loads_few_checksums() {
+    let dir = tempfile::tempdir().unwrap();
+    let open = || {
+        BtreeEngine::open_standalone(real(), dir.path().join("db"), BtreeOptions::default())
+            .unwrap()
+    };
+    let db = open();
+    db.commit(&revisions(0, ROWS / 2, 800)).unwrap();
+    db.close().unwrap();
+    drop(db);
+    // The tree is mapped, so only checksums are loaded with read calls.
+    let bytes_read = || {
+        let io = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        let bytes = io.lines().find_map(|line| line.strip_prefix("rchar: "));
+        bytes.unwrap().parse::<u64>().unwrap()
+    };
+    let snapshot = open().btree_snapshot();
+    assert!(snapshot.get(KEY, &revision(0)).unwrap().is_some());
+    let before = bytes_read();
+    assert!(snapshot.get(KEY, &revision(ROWS / 4)).unwrap().is_some());
+    let bytes = bytes_read() - before;
+    assert!((2 << 10..10 << 10).contains(&bytes), "{bytes}");
+}
+
+#[test]
 #[ignore = "needs a target directory on a disk"]
 fn gets_read_little_and_scans_read_ahead() {
     let (_dir, path) = create(&revisions(0, ROWS, 800));
