@@ -177,10 +177,8 @@ impl BtreeEngine {
                 _ => space::walk(&pages, &meta, options.freelist_type)?,
             },
         };
-        if is_standalone && !options.read_only {
-            if let Some(log) = log.filter(|_| is_recovered) {
-                recovery::write_meta(&*file, path, &meta, log)?;
-            }
+        if let Some(log) = log.filter(|_| is_standalone && !options.read_only) {
+            recovery::repair_meta(&*file, path, &meta, log)?;
             checksums.drop_interrupted_commit()?;
         }
         pages.generations = is_standalone.then(|| Generations::new(meta.txid));

@@ -11,7 +11,7 @@ use varve_vfs::{DynFs, OpenOptions, parent_dir};
 
 use super::checkpoint::{Checkpoint, MIN_TAIL_BYTES};
 use super::meta_copy::MetaCopy;
-use super::record::{ENTRY_LEN, LogFile, REMEDY, Reader, Writer};
+use super::record::{END, ENTRY_LEN, LogFile, REMEDY, Reader, Writer};
 use super::replay::replay;
 use super::space::{StoredSpace, Summary, freed_entries};
 use super::{CHUNK_PAGES, RunChecksum, Table, position, stamp};
@@ -222,7 +222,8 @@ impl ChecksumFile {
         truncated.map_err(|error| Error::io("truncate", &self.path, error))
     }
 
-    /// The meta page and token of the commit after `previous`, if the log has all its records and a copy.
+    /// The meta page and token of the commit after `previous`. Returns `None` only if there is no log, or if it is intact from
+    /// `previous` to its end and has no copy.
     pub(crate) fn commit_after(&self, previous: &Meta, at: LogRef) -> Result<Option<(Meta, u64)>> {
         let exists = self.fs.exists(&self.path);
         if !exists.map_err(|error: io::Error| Error::io("stat", &self.path, error))? {
@@ -233,7 +234,14 @@ impl ChecksumFile {
         let checkpoint = Some(at.checkpoint).filter(|offset| *offset > 0);
         for offset in checkpoint.into_iter().chain([0]) {
             let (mut reader, mut copy) = (Reader::at(&log, offset)?, MetaCopy::default());
-            while let Ok(record) = reader.next()? {
+            let mut has_previous = false;
+            loop {
+                let record = match reader.next()? {
+                    Ok(record) => record,
+                    Err(END) if has_previous => return Ok(None),
+                    Err(_) => break,
+                };
+                has_previous |= record.token == at.token;
                 record.entries().for_each(|entry| copy.read(entry));
                 if record.token != 0
                     && let Some(meta) = copy.after(previous, at.token)
@@ -242,7 +250,12 @@ impl ChecksumFile {
                 }
             }
         }
-        Ok(None)
+        let what = format!(
+            "{}: this file and one of the database's meta pages are corrupt, so the newest commit may be lost; to open \
+             the last readable commit without verifying it, delete that file",
+            self.path.display()
+        );
+        Err(ErrorKind::Content { what }.into())
     }
 
     /// Call this before closing. Returns whether one more commit would spare the next opening much work, or store what

@@ -19,6 +19,7 @@ const RECORD_ENTRIES: usize = 4096;
 const READ_BYTES: usize = 32 << 10;
 
 pub(super) const REMEDY: &str = "to accept the data without verifying it, delete that file";
+pub(super) const END: &str = "the end of the file";
 const TRUNCATED: &str = "a truncated record";
 const WRONG_CRC: &str = "a record with a wrong CRC";
 
@@ -140,7 +141,7 @@ impl<'a> Reader<'a> {
     /// The next record, or what was found instead of one.
     pub(super) fn next(&mut self) -> Result<std::result::Result<Record<'_>, &'static str>> {
         if self.offset >= self.file_len {
-            return Ok(Err("the end of the file"));
+            return Ok(Err(END));
         }
         self.fill(HEADER_LEN)?;
         let Some(&header) = self.buffer[self.consumed..].first_chunk() else {

@@ -19,6 +19,13 @@ pub(super) fn log_ref(file: &dyn File, meta: &Meta, path: &Path) -> Result<LogRe
     Ok(LogRef::decode(&bytes))
 }
 
+fn has_meta(file: &dyn File, path: &Path, offset: u64) -> Result<bool> {
+    let mut page = [0; META_LEN];
+    let read = file.read_exact_at(&mut page, offset);
+    read.map_err(|error| Error::io("read", path, error))?;
+    Ok(Meta::decode(&page).is_ok())
+}
+
 /// Advances `opened` by one commit if the other meta page is invalid and has a copy. Returns the resulting commit's reference.
 /// Writes nothing, because the copy may be from a newer version of the file.
 pub(super) fn recover_meta(
@@ -27,11 +34,8 @@ pub(super) fn recover_meta(
     checksums: &ChecksumFile,
 ) -> Result<LogRef> {
     let stored = log_ref(&*opened.file, &opened.meta, path)?;
-    let slot = 1 - opened.meta.slot();
-    let (mut page, offset) = ([0; META_LEN], slot * u64::from(opened.meta.page_size));
-    let read = opened.file.read_exact_at(&mut page, offset);
-    read.map_err(|error| Error::io("read", path, error))?;
-    if stored.token == 0 || Meta::decode(&page).is_ok() {
+    let other = (1 - opened.meta.slot()) * u64::from(opened.meta.page_size);
+    if stored.token == 0 || has_meta(&*opened.file, path, other)? {
         return Ok(stored);
     }
     let Some((meta, token)) = checksums.commit_after(&opened.meta, stored)? else {
@@ -42,10 +46,18 @@ pub(super) fn recover_meta(
     Ok(LogRef { token, ..stored })
 }
 
-/// Writes a recovered meta page, because the next commit overwrites the only valid one.
-pub(super) fn write_meta(file: &dyn File, path: &Path, meta: &Meta, log: LogRef) -> Result<()> {
-    let page = [&meta.encode(meta.slot())[..], &log.encode()].concat();
-    let written = file.write_all_at(&page, meta.slot() * u64::from(meta.page_size));
-    let synced = written.and_then(|()| file.sync_data());
-    synced.map_err(|error| Error::io("repair the meta page of", path, error))
+/// Replaces an invalid meta page with one for the opened commit. Otherwise, the next commit would overwrite the only valid page,
+/// or a crash that tears its record would look like a lost commit.
+pub(super) fn repair_meta(file: &dyn File, path: &Path, meta: &Meta, log: LogRef) -> Result<()> {
+    for txid in [meta.txid, meta.txid.saturating_sub(1)] {
+        let meta = Meta { txid, ..*meta };
+        let offset = meta.slot() * u64::from(meta.page_size);
+        if log.token != 0 && !has_meta(file, path, offset)? {
+            let page = [&meta.encode(meta.slot())[..], &log.encode()].concat();
+            let written = file.write_all_at(&page, offset);
+            let synced = written.and_then(|()| file.sync_data());
+            synced.map_err(|error| Error::io("repair the meta page of", path, error))?;
+        }
+    }
+    Ok(())
 }

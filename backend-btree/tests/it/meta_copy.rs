@@ -68,6 +68,44 @@ fn a_crash_during_the_repair_loses_no_commit() {
 }
 
 #[test]
+fn a_lost_meta_page_and_a_corrupt_copy_are_reported() {
+    let base = sample();
+    let start = base.read("/db.sums".as_ref()).unwrap().len();
+    let db = open(&base).unwrap();
+    db.commit(&revisions(20, 30, 60)).unwrap();
+    let slot = db.btree_snapshot().txid() % 2;
+    let log = base.read("/db.sums".as_ref()).unwrap();
+    for at in (start + 1..log.len()).step_by(13) {
+        let mut flipped = log.clone();
+        flipped[at] ^= 1;
+        for corrupt in [&flipped[..], &log[..at]] {
+            let fs = without_meta(&base, slot);
+            let file = fs.open("/db.sums".as_ref(), OpenOptions::create_truncate());
+            file.unwrap().write_all_at(corrupt, 0).unwrap();
+            let error = open(&fs).unwrap_err();
+            assert!(
+                error.is_corruption() && error.to_string().contains("may be lost"),
+                "{error}"
+            );
+            fs.remove_file("/db.sums".as_ref()).unwrap();
+            assert_eq!(rows(&fs), 20);
+        }
+    }
+}
+
+#[test]
+fn a_torn_record_is_dropped_after_an_opening_has_repaired_either_meta_page() {
+    for slot in 0..2 {
+        let fs = without_meta(&sample(), slot);
+        assert_eq!(rows(&fs), 20);
+        let file = fs.open("/db.sums".as_ref(), OpenOptions::read_write());
+        let file = file.unwrap();
+        file.write_all_at(&[1; 40], file.len().unwrap()).unwrap();
+        assert_eq!(rows(&fs), 20);
+    }
+}
+
+#[test]
 fn a_commit_that_an_opening_has_dropped_does_not_return() {
     each_crash(&sample(), |fs, _| {
         let fs = fs.crash_image(CrashRule::LoseUnsynced, 0);
