@@ -16,8 +16,9 @@ use super::value::{CodecError, ValueCodec};
 /// ignored unless it has `#[serde(deny_unknown_fields)]`, and a missing `Option` is `None`. As in JSON, `Some(None)` and
 /// `Some(())` are read as `None`.
 ///
-/// A put also decodes its value, and returns [`Error::Encode`](crate::Error::Encode) if that fails. Examples are values nested
-/// over 256 levels deep, and a `u128` or an IP address under `#[serde(tag)]` or `#[serde(flatten)]`.
+/// A put also decodes its value, and returns [`Error::Encode`](crate::Error::Encode) if that fails, or if the result
+/// serializes to other data, in any order. Examples are values nested over 256 levels deep, and a `u128` or an IP address under
+/// `#[serde(tag)]` or `#[serde(flatten)]`. Omit a field with `#[serde(skip)]`, because `skip_deserializing` still writes it.
 ///
 /// ```
 /// use serde::{Deserialize, Serialize};
@@ -44,13 +45,13 @@ impl<T: Serialize + DeserializeOwned> ValueCodec for Cbor<T> {
     type Value = T;
 
     fn encode(value: &T) -> Result<Cow<'_, [u8]>, CodecError> {
-        let mut bytes = Vec::new();
-        ciborium::into_writer(value, &mut bytes).map_err(|error| match error {
-            ciborium::ser::Error::Io(error) => error.to_string(),
-            ciborium::ser::Error::Value(reason) => reason,
-        })?;
-        // Serde does not guarantee a round trip, and whether one works can depend on the value.
-        Self::decode(&bytes).map_err(|error| format!("it could not be read back: {error}"))?;
+        let bytes = serialize(value)?;
+        // Serde does not guarantee a round trip, and hides errors in flattened options and untagged enums.
+        let again = Self::decode(&bytes).and_then(|read| serialize(&read));
+        let again = again.map_err(|error| format!("it could not be read back: {error}"))?;
+        if again != bytes && histogram(&again) != histogram(&bytes) {
+            return Err("it would be read back as a different value".into());
+        }
         Ok(bytes.into())
     }
 
@@ -68,6 +69,24 @@ impl<T: Serialize + DeserializeOwned> ValueCodec for Cbor<T> {
         }
         Ok(value)
     }
+}
+
+fn serialize(value: &impl Serialize) -> Result<Vec<u8>, CodecError> {
+    let mut bytes = Vec::new();
+    ciborium::into_writer(value, &mut bytes).map_err(|error| match error {
+        ciborium::ser::Error::Io(error) => error.to_string(),
+        ciborium::ser::Error::Value(reason) => reason,
+    })?;
+    Ok(bytes)
+}
+
+/// How often each byte occurs. This does not depend on the order in which a hash map or a set yields its elements.
+fn histogram(bytes: &[u8]) -> [usize; 256] {
+    let mut counts = [0; 256];
+    for byte in bytes {
+        counts[usize::from(*byte)] += 1;
+    }
+    counts
 }
 
 impl<T> fmt::Debug for Cbor<T> {

@@ -387,3 +387,31 @@ fn a_cbor_value_that_could_not_be_read_back_is_not_written() {
     }
     assert_eq!(jobs.get(1).unwrap(), Some(Job::Sleep { seconds: 1 }));
 }
+
+#[test]
+fn a_cbor_value_that_would_be_read_back_differently_is_not_written() {
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Peer {
+        host: std::net::IpAddr,
+    }
+    #[derive(Debug, PartialEq, Serialize, Deserialize)]
+    struct Node {
+        tags: std::collections::HashSet<u32>,
+        // Serde turns any error in a flattened `Option` into `None`.
+        #[serde(flatten)]
+        peer: Option<Peer>,
+    }
+    let db = Db::in_memory().unwrap();
+    let nodes = db.keyspace("nodes").typed::<u8, Cbor<Node>>();
+    // Each set has its own order.
+    let node = |peer| Node {
+        tags: (0..300).collect(),
+        peer,
+    };
+    nodes.put(1, &node(None)).unwrap();
+    let host = [192, 0, 2, 1].into();
+    let error = nodes.put(1, &node(Some(Peer { host }))).unwrap_err();
+    assert!(matches!(error, Error::Encode { .. }), "{error}");
+    assert!(error.to_string().contains("a different value"), "{error}");
+    assert_eq!(nodes.get(1).unwrap(), Some(node(None)));
+}
