@@ -170,6 +170,7 @@ impl Table {
 
     /// Makes a new table read its chunks from these records.
     fn start_from(&self, log: LogFile, locations: Vec<Location>) {
+        varve_vfs::disable_read_ahead(&*log.file);
         *self.0.unread.lock() = Some(Unread {
             log,
             locations,

@@ -25,6 +25,7 @@ mod fs;
 mod hint;
 mod hooked;
 mod map;
+mod read_ahead;
 mod real;
 #[cfg(feature = "sim")]
 mod sim;
@@ -37,6 +38,7 @@ pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, parent_dir};
 pub use hint::{Hint, HintFile, open_hint, replace_hint};
 pub use hooked::{FileHooks, FsHooks, Hooked};
 pub use map::Map;
+pub use read_ahead::{ReadAhead, disable_read_ahead};
 pub use real::file_stat::FileStat;
 pub use real::{RealFs, is_out_of_descriptors};
 #[cfg(feature = "sim")]

@@ -71,7 +71,8 @@ fn a_first_get_loads_few_checksums() {
         let bytes = io.lines().find_map(|line| line.strip_prefix("rchar: "));
         bytes.unwrap().parse::<u64>().unwrap()
     };
-    let snapshot = open().btree_snapshot();
+    let db = open();
+    let snapshot = db.btree_snapshot();
     assert!(snapshot.get(KEY, &revision(0)).unwrap().is_some());
     let before = bytes_read();
     assert!(snapshot.get(KEY, &revision(ROWS / 4)).unwrap().is_some());

@@ -4,12 +4,12 @@ use std::io;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use varve_backend::{IndexAccess, IndexFile};
-use varve_vfs::{File, OpenOptions};
+use varve_vfs::{File, OpenOptions, ReadAhead};
 
 use super::{HINT, LsmEngine};
 
 #[derive(Debug)]
-struct Opened(Box<dyn File>);
+struct Opened(Box<dyn File>, ReadAhead);
 
 pub(super) fn open(engine: &LsmEngine, access: IndexAccess) -> io::Result<Box<dyn IndexFile>> {
     static TEMPORARIES: AtomicU64 = AtomicU64::new(0);
@@ -28,14 +28,15 @@ pub(super) fn open(engine: &LsmEngine, access: IndexAccess) -> io::Result<Box<dy
             let path = path.with_added_extension(format!("tmp{number}"));
             let file = fs.open(&path, OpenOptions::create_truncate())?;
             fs.remove_file(&path)?;
-            return Ok(Box::new(Opened(file)));
+            return Ok(Box::new(Opened(file, ReadAhead::default())));
         }
         _ => return Err(io::ErrorKind::Unsupported.into()),
     };
     if access == IndexAccess::Empty {
         fs.sync_dir(&varve_vfs::parent_dir(&path))?;
     }
-    Ok(Box::new(Opened(file)))
+    let ahead = ReadAhead::new(&*file);
+    Ok(Box::new(Opened(file, ahead)))
 }
 
 impl IndexFile for Opened {
@@ -44,6 +45,7 @@ impl IndexFile for Opened {
     }
 
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.1.before_read(&*self.0, offset);
         self.0.read_exact_at(buf, offset)
     }
 

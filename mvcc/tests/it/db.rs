@@ -4,6 +4,7 @@ mod access;
 mod any_index;
 mod any_key;
 mod any_log;
+mod cold;
 mod collections;
 mod compression;
 mod crash;
