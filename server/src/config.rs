@@ -5,7 +5,8 @@
 //! # Invariants
 //! 1. Parsing is a function of its arguments and of the files they name: no process state, no clock.
 //!    The exceptions: an invalid `--initial-cluster` is accepted if the member already has a WAL, the directory of
-//!    `--audit-log` must exist, and the default of `--max-in-flight-bytes` follows the cgroup's memory limit.
+//!    `--audit-log` must exist, the default of `--max-in-flight-bytes` follows the cgroup's memory limit, and a name
+//!    from `--certs-dir` must not hide an existing `default.etcd`.
 //! 2. An unimplemented etcd flag is rejected with an error that names it,
 //!    unless its value matches Varve's behavior.
 //! 3. A parsed `Config` is validated and has all defaults applied.
@@ -14,6 +15,7 @@ mod archive;
 mod auth;
 mod automation;
 mod build;
+mod certs_dir;
 pub(crate) mod cgroup;
 mod choices;
 mod discovery;
@@ -101,6 +103,8 @@ pub struct Config {
     pub peer_auto_tls: bool,
     /// TLS version and cipher suite limits, to be applied to generated certificates.
     pub(crate) tls_limits: varve_tls::TlsFiles,
+    /// The etcd flags that `--certs-dir` and `--advertise-host` have set.
+    pub(crate) implied_flags: certs_dir::Implied,
     /// Validity period of self-signed certificates, in years.
     pub self_signed_cert_validity: u32,
     /// Read timeout for peer connections.

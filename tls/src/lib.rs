@@ -10,6 +10,8 @@
 mod address;
 mod check;
 mod crl;
+#[doc(hidden)]
+pub mod directory;
 mod error;
 mod files;
 #[cfg(feature = "fuzzing")]

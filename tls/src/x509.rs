@@ -6,7 +6,7 @@
 
 pub(crate) mod certificate;
 pub(crate) mod chain;
-mod names;
+pub(crate) mod names;
 mod policy;
 pub(crate) mod rejection;
 pub(crate) mod signature;

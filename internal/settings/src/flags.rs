@@ -132,6 +132,10 @@ settings! {
     }
 
     "Clustering" {
+        /// DNS name or IP address of this member, for use with --certs-dir. It sets the default listen and advertise
+        /// URLs: https on PORT (2379) for clients, and on the next port for peers. With a DNS name, the member listens
+        /// on all addresses
+        advertise_host: String, text("HOST[:PORT]"), varve_only();
         /// Comma-separated peer URLs to advertise to the cluster
         initial_advertise_peer_urls: Vec<Url> = "http://localhost:2380", URLS;
         /// Initial cluster membership for bootstrapping: name=url,name=url2,... (default
@@ -157,6 +161,10 @@ settings! {
     }
 
     "Security" {
+        /// Directory from varveutl certs create, which enables mTLS for clients and peers. The member uses ca.crt and
+        /// the certificate that matches its name or else its host, and accepts only members' certificates from peers.
+        /// --name defaults to the certificate's name. etcd's TLS flags override it
+        certs_dir: String, text("DIR"), varve_only();
         /// TLS server certificate (PEM) for client connections
         cert_file: String, text("FILE"), key("client-transport-security.cert-file");
         /// Private key (PEM) for --cert-file

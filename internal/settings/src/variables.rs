@@ -62,7 +62,7 @@ pub(super) fn read(
             _ if set.contains(known.name.as_str()) => {
                 Some(format!("--{} is already set", known.name))
             }
-            Ok(()) => collision(flag, value, &set),
+            Ok(()) => collision(flag, value, &set, &unused),
             Err(error) if is_own || known::is_removed(flag) => Some(error),
             Err(reason) => {
                 return Err(ConfigError::Invalid(format!(
@@ -111,7 +111,17 @@ pub(super) fn read_own<'a>(
 }
 
 /// Explains why a variable cannot be meant for the Varve flag of the same name.
-fn collision(flag: &str, value: &str, set: &BTreeSet<&str>) -> Option<String> {
+fn collision(
+    flag: &str,
+    value: &str,
+    set: &BTreeSet<&str>,
+    unread: &BTreeMap<&str, &str>,
+) -> Option<String> {
+    let requires = |other: &str| {
+        let variable = unread.get(variable_of(other).as_str());
+        (!set.contains(other) && variable.is_none_or(|value| value.is_empty()))
+            .then(|| format!("--{other} is not set"))
+    };
     match flag {
         "backend" => super::choices::parse_engine(value)
             .err()
@@ -131,6 +141,9 @@ fn collision(flag: &str, value: &str, set: &BTreeSet<&str>) -> Option<String> {
         _ if flag.starts_with("archive-") && !set.contains("archive") => {
             Some("--archive is not set".to_owned())
         }
+        // Start scripts for etcd often define one of these for their own use.
+        "advertise-host" => requires("certs-dir"),
+        "certs-dir" => requires("advertise-host"),
         "audit-log" if varve_syntax::parse_bool(value).is_ok() => {
             Some("it is not a file name, so the audit log is disabled".to_owned())
         }

@@ -7,6 +7,7 @@
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use varve_server::{Config, ConfigError, Environment, FATAL, Parsed, Run, Warning};
@@ -70,7 +71,7 @@ fn main() -> ExitCode {
         .and_then(|args| Config::parse(&args, &Environment::of_process()));
     match parsed {
         Ok(Parsed::Run(run)) => start(*run),
-        Ok(Parsed::Print(text)) => match io::stdout().write_all(text.as_bytes()) {
+        Ok(Parsed::Print(text)) => match io::stdout().write_all(as_invoked(text).as_bytes()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(_) => ExitCode::FAILURE,
         },
@@ -82,6 +83,21 @@ fn main() -> ExitCode {
             say(&refusal(&e));
             ExitCode::from(e.exit_code())
         }
+    }
+}
+
+/// Moves Varve's line of `--version` to the end if this program runs as `etcd`, because scripts read the first line.
+fn as_invoked(text: String) -> String {
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let name = program.file_name().unwrap_or_default();
+    match text.split_once('\n') {
+        Some((own, etcd))
+            if own.starts_with("varve Version:")
+                && name.as_encoded_bytes().starts_with(b"etcd") =>
+        {
+            format!("{etcd}{own}\n")
+        }
+        _ => text,
     }
 }
 

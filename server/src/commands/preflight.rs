@@ -20,6 +20,7 @@ mod peers;
 mod permissions;
 mod releases;
 mod report;
+mod rollback;
 mod settings;
 
 /// Check whether Varve can replace an etcd member
@@ -29,6 +30,8 @@ mod settings;
 ///
 /// With an empty data directory and --initial-cluster-state existing, checks that a new member can join without harming
 /// the cluster. This works before and after 'member add'.
+///
+/// With --certs-dir, also prints the equivalent etcd flags for a rollback.
 ///
 /// Exits with 0 if no errors were found and 1 otherwise.
 #[derive(Debug, Parser)]
@@ -57,7 +60,7 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
     };
     let mut report = Report::default();
     match Config::parse(&args.etcd_flags, &Environment::of_process()) {
-        Ok(Parsed::Run(run)) => check(*run, args.offline, &mut report),
+        Ok(Parsed::Run(run)) => check(*run, &args, &mut report),
         Ok(Parsed::Print(_)) => {
             tell(
                 &mut io::stderr(),
@@ -116,7 +119,8 @@ fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
     [own, etcd].concat()
 }
 
-fn check(run: Run, offline: bool, report: &mut Report) {
+fn check(run: Run, args: &Args, report: &mut Report) {
+    let offline = args.offline;
     let Run {
         mut config,
         warnings,
@@ -163,4 +167,10 @@ fn check(run: Run, offline: bool, report: &mut Report) {
             .error(format!("failed to start the network checks: {error}"));
     }
     configuration::differences(&config, report.section("differences"));
+    rollback::report(
+        &config,
+        &args.etcd_flags,
+        &warnings,
+        report.section("rollback"),
+    );
 }

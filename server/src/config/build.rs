@@ -14,6 +14,7 @@ use varve_telemetry::logging::{LogLevel, LogOutput, LogRotation};
 use varve_vfs::RealFs;
 
 use super::auth;
+use super::certs_dir;
 use super::cgroup;
 use super::choices::{AutoCompaction, FreelistKind, MetricsLevel};
 use super::discovery::{self, Discovery};
@@ -37,6 +38,7 @@ pub(crate) fn build(
     default_host: Option<IpAddr>,
     warnings: &mut Vec<Warning>,
 ) -> Result<Config, ConfigError> {
+    let implied_flags = certs_dir::expand(&mut flags).map_err(invalid)?;
     let features = features::read(&flags, warnings)?;
     let tracing = traces::read(&flags)?;
     let limits = limits::read(&flags)?;
@@ -199,6 +201,7 @@ pub(crate) fn build(
             .map(PathBuf::from),
         peer_auto_tls: tls.auto_peer,
         tls_limits: tls.limits,
+        implied_flags,
         self_signed_cert_validity: flags.self_signed_cert_validity(),
         raft_read_timeout: flags.raft_read_timeout().max(MIN_RAFT_TIMEOUT),
         raft_write_timeout: flags.raft_write_timeout().max(MIN_RAFT_TIMEOUT),

@@ -11,7 +11,7 @@ use varve_state::directory::layout::DataDir;
 
 use super::bound::BoundServer;
 use super::server::Server;
-use super::settings::{Directory, LISTEN_CLIENT, LISTEN_PEER, Settings};
+use super::settings::{ADVERTISE_HOST, CERTS_DIR, Directory, LISTEN_CLIENT, LISTEN_PEER, Settings};
 use crate::config::EngineKind;
 use crate::start::bootstrap::engine_options;
 
@@ -102,6 +102,18 @@ impl ServerBuilder {
     /// its previous port; see [`Server::to_builder`].
     pub fn peer_url(self, url: impl Display) -> Self {
         self.flag(LISTEN_PEER, url)
+    }
+
+    /// Enables mTLS on both listeners with a directory from `varveutl certs create`, as `--certs-dir` does. The default
+    /// URLs become `https`. The path must be UTF-8.
+    pub fn certs_dir(self, path: impl AsRef<Path>) -> Self {
+        self.flag(CERTS_DIR, path.as_ref().display())
+    }
+
+    /// Listens on and advertises `HOST[:PORT]`, as `--advertise-host` does: `PORT` (2379) for clients and the next port
+    /// for peers. Port 0 selects two free ports. Requires [`certs_dir`](Self::certs_dir).
+    pub fn advertise_host(self, host: impl Display) -> Self {
+        self.flag(ADVERTISE_HOST, host)
     }
 
     /// Selects a built-in storage engine. By default, an existing directory keeps its engine and a new one gets `btree`.

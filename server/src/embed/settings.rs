@@ -17,7 +17,9 @@ pub(super) const LISTEN_CLIENT: &str = "listen-client-urls";
 pub(super) const LISTEN_PEER: &str = "listen-peer-urls";
 const ADVERTISE_CLIENT: &str = "advertise-client-urls";
 const ADVERTISE_PEER: &str = "initial-advertise-peer-urls";
-const ANY_LOOPBACK_PORT: &str = "http://127.0.0.1:0";
+pub(super) const ADVERTISE_HOST: &str = "advertise-host";
+pub(super) const CERTS_DIR: &str = "certs-dir";
+const ANY_LOOPBACK_PORT: &str = "127.0.0.1:0";
 
 /// Where a member stores its data.
 #[derive(Clone, Debug, Default)]
@@ -68,6 +70,10 @@ impl Settings {
         self.flags.insert(flag.to_owned(), value.into());
     }
 
+    fn is_set(&self, flag: &str) -> bool {
+        self.flags.get(flag).is_some_and(|value| !value.is_empty())
+    }
+
     pub(super) fn create_temporary_dir(&mut self) -> Result<(), StartError> {
         if matches!(self.directory, Directory::NewTemporary) {
             let dir = TempDir::with_prefix("varve-").map_err(|source| StartError::DataDir {
@@ -94,13 +100,29 @@ impl Settings {
     pub(super) fn config(&self) -> Result<Run, StartError> {
         self.reject_process_flags()?;
         let mut flags = self.flags.clone();
-        for (listen, advertise) in [
+        let data_dir = match &self.directory {
+            Directory::Path(path) if !path.as_os_str().is_empty() => Some(path.clone()),
+            Directory::Temporary(dir) => Some(dir.path().join("data")),
+            _ => None,
+        };
+        if let Some(path) = &data_dir {
+            // The parser must not look at the default directory. The exact path, which need not be UTF-8, is set below.
+            flags.insert("data-dir".to_owned(), path.display().to_string());
+        }
+        let scheme = if self.is_set(CERTS_DIR) {
+            "https"
+        } else {
+            "http"
+        };
+        let sides = [
             (LISTEN_CLIENT, ADVERTISE_CLIENT),
             (LISTEN_PEER, ADVERTISE_PEER),
-        ] {
+        ];
+        // An advertised host provides the default URLs.
+        for (listen, advertise) in sides.into_iter().filter(|_| !self.is_set(ADVERTISE_HOST)) {
             let urls = flags
                 .entry(listen.to_owned())
-                .or_insert_with(|| ANY_LOOPBACK_PORT.to_owned())
+                .or_insert_with(|| format!("{scheme}://{ANY_LOOPBACK_PORT}"))
                 .clone();
             // The parser would substitute etcd's fixed default ports.
             if urls.trim().is_empty() {
@@ -120,15 +142,8 @@ impl Settings {
             ));
         };
         let config = &mut run.config;
-        config.data_dir = match &self.directory {
-            Directory::Path(path) if !path.as_os_str().is_empty() => path.clone(),
-            Directory::Temporary(dir) => dir.path().join("data"),
-            _ => {
-                return Err(invalid(
-                    "no data directory is set: call data_dir() or temporary()",
-                ));
-            }
-        };
+        config.data_dir = data_dir
+            .ok_or_else(|| invalid("no data directory is set: call data_dir() or temporary()"))?;
         if self.custom_engine.is_some() && config.engine.replace(EngineKind::Custom).is_some() {
             return Err(invalid(
                 "invalid flags: --backend conflicts with custom_engine()",
@@ -182,7 +197,7 @@ impl Settings {
             ),
         ] {
             self.set(listen, join(urls));
-            if self.flags.contains_key(advertise) {
+            if self.flags.contains_key(advertise) || self.is_set(ADVERTISE_HOST) {
                 let port = urls.first().map_or(0, Url::port);
                 let resolve = |url: &Url| {
                     if url.port() == 0 {

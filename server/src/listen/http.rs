@@ -8,7 +8,7 @@
 
 mod access;
 mod checks;
-mod command_line;
+pub(crate) mod command_line;
 mod gzip;
 mod health;
 mod operations;

@@ -61,7 +61,7 @@ pub(crate) struct Name {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Extensions {
     pub(crate) names: Names,
-    pub(super) is_ca: bool,
+    pub(crate) is_ca: bool,
     pub(super) max_path_len: Option<u32>,
     pub(super) forbids_signing: bool,
     pub(super) forbids_server_auth: bool,

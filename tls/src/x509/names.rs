@@ -5,10 +5,16 @@ use x509_parser::extensions::GeneralName;
 
 use super::rejection::Rejection;
 
+/// A DNS name that all members' certificates have and clients' do not. As `--peer-cert-allowed-hostname`, it keeps
+/// clients off the peer port without a list of members, in etcd as well. RFC 6761 reserves `.invalid`.
+pub const MEMBER_HOST: &str = "member.varve.invalid";
+
 /// The four name types that Go evaluates, from a SAN extension or a list of constraints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Names {
+    /// Without the SAN [`MEMBER_HOST`], so that no DNS response can match it to a peer's address.
     pub(crate) dns: Vec<String>,
+    has_member_host: bool,
     emails: Vec<String>,
     uris: Vec<String>,
     /// Addresses. In a constraint, each is followed by its mask.
@@ -19,7 +25,9 @@ pub(crate) struct Names {
 
 impl Names {
     pub(super) fn alternative(list: &[GeneralName<'_>]) -> Option<Self> {
-        let names = Self::collect(list.iter())?;
+        let mut names = Self::collect(list.iter())?;
+        names.has_member_host = names.dns.iter().any(|name| name == MEMBER_HOST);
+        names.dns.retain(|name| name != MEMBER_HOST);
         let valid = names.addresses().count() == names.ips.len()
             && names.uris.iter().all(|uri| is_domain(uri_host(uri)));
         valid.then_some(names)
@@ -55,7 +63,12 @@ impl Names {
     }
 
     pub(crate) fn has_hosts(&self) -> bool {
-        !self.dns.is_empty() || !self.ips.is_empty()
+        self.all_dns().next().is_some() || !self.ips.is_empty()
+    }
+
+    fn all_dns(&self) -> impl Iterator<Item = &str> {
+        let member = self.has_member_host.then_some(MEMBER_HOST);
+        self.dns.iter().map(String::as_str).chain(member)
     }
 
     pub(crate) fn addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -69,7 +82,7 @@ impl Names {
             .and_then(|rest| rest.strip_suffix(']'));
         let matched = match unbracketed.unwrap_or(host).parse::<IpAddr>() {
             Ok(ip) => self.addresses().any(|own| own == ip.to_canonical()),
-            Err(_) => self.dns.iter().any(|pattern| matches_host(pattern, host)),
+            Err(_) => self.all_dns().any(|pattern| matches_host(pattern, host)),
         };
         if matched {
             return Ok(());
@@ -112,7 +125,7 @@ impl NameConstraints {
                 &address(ip).map(|ip| ip.to_string()).unwrap_or_default(),
             )?;
         }
-        for name in &names.dns {
+        for name in names.all_dns() {
             let ok = is_domain(name)
                 && allows(&permitted.dns, &excluded.dns, |domain| in_domain(name, domain))
                 // A wildcard must not cover an excluded name either.

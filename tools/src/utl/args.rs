@@ -272,14 +272,21 @@ pub(super) fn one_file<'a>(files: &'a [PathBuf], command: &str) -> Result<&'a Pa
     }
 }
 
-/// Prints the version.
+/// Prints the version. Under the name `etcdutl`, etcd's lines come first, because scripts read them by position.
 pub(super) fn version(console: &mut Console<'_>) -> Result<()> {
     let release = CompatVersion::default();
-    writeln!(
-        console.out,
-        "varveutl version: {}\netcdutl version: {}\nAPI version: {release}",
-        env!("CARGO_PKG_VERSION"),
-        release.server_version(),
-    )?;
+    let mut parts = [
+        format!("varveutl version: {}", env!("CARGO_PKG_VERSION")),
+        format!(
+            "etcdutl version: {}\nAPI version: {release}",
+            release.server_version()
+        ),
+    ];
+    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
+    let name = program.file_name().unwrap_or_default();
+    if name.as_encoded_bytes().starts_with(b"etcd") {
+        parts.reverse();
+    }
+    writeln!(console.out, "{}", parts.join("\n"))?;
     Ok(())
 }

@@ -11,6 +11,7 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context as _, Result, bail, ensure};
 use chrono::{DateTime, SecondsFormat, Utc};
 use serde_json::json;
+use varve_tls::directory::MEMBER_HOST;
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 
@@ -21,6 +22,7 @@ use crate::table::Table;
 
 pub(super) mod args;
 mod ca;
+mod der;
 mod directory;
 
 use args::{CertsCommand, Create, Renew};
@@ -30,6 +32,7 @@ use directory::Directory;
 /// The name of the CA's files.
 const CA: &str = "ca";
 const DEFAULT_CA_DAYS: u32 = 3650;
+const INTERMEDIATE_ADVICE: &str = "have its issuer renew the CA, and replace ca.crt";
 
 pub(super) fn run(command: &CertsCommand, format: Format, console: &mut Console<'_>) -> Result<()> {
     if format == Format::Fields {
@@ -62,7 +65,11 @@ pub(super) fn run(command: &CertsCommand, format: Format, console: &mut Console<
 
 /// Returns the names of the new certificates.
 fn create(dir: &Directory<'_>, args: &Create, console: &mut Console<'_>) -> Result<Vec<String>> {
-    let subjects = args.member.iter().chain(&args.client);
+    let subjects = args
+        .member
+        .iter()
+        .chain(&args.client)
+        .chain(&args.password_client);
     let mut seen = HashSet::new();
     for name in subjects.clone().map(|subject| &subject.name) {
         if !seen.insert(name) {
@@ -100,10 +107,24 @@ fn create(dir: &Directory<'_>, args: &Create, console: &mut Console<'_>) -> Resu
         ));
     }
     let ca = dir.ca()?;
+    let mut issued = Vec::new();
     for subject in subjects {
         let expiry = leaf_expiry(&ca, &subject.name, args.validity.days, console)?;
-        dir.add(&subject.name, &ca.issue(subject, expiry)?)?;
-        created.push(subject.name.clone());
+        let context = || format!("failed to issue a certificate for {}", subject.name);
+        issued.push((
+            &subject.name,
+            ca.issue(subject, expiry).with_context(context)?,
+        ));
+    }
+    for (name, issued) in issued {
+        if issued.lacks_member_host {
+            console.note(&format_args!(
+                "the CA's name constraints exclude {MEMBER_HOST}, so {name}.crt needs --peer-cert-allowed-hostname with \
+                 --certs-dir; set it to a DNS name that all members' certificates have"
+            ))?;
+        }
+        dir.add(name, &issued)?;
+        created.push(name.clone());
     }
     Ok(created)
 }
@@ -112,6 +133,10 @@ fn create(dir: &Directory<'_>, args: &Create, console: &mut Console<'_>) -> Resu
 fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result<Vec<String>> {
     let mut ca = dir.ca()?;
     if args.names.iter().any(|name| name == CA) {
+        ensure!(
+            ca.is_root(),
+            "an intermediate CA cannot renew itself; {INTERMEDIATE_ADVICE}"
+        );
         ca.expiry = in_days(args.ca_days.unwrap_or(ca.days));
     } else if args.ca_days.is_some() {
         return Err(bad_arguments(
@@ -132,14 +157,16 @@ fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result
     let mut renewed = Vec::new();
     for name in names {
         let file = dir.read(&name)?;
-        let old = file.certificates()?.remove(0);
+        let mut chain = file.certificates()?;
+        let old = chain.remove(0);
         if renews_all && old.is_ca() {
             continue;
         }
         let context = || format!("failed to renew {}", file.path.display());
         ensure!(
-            file.blocks.len() == 1,
-            "{}: the file must contain one certificate and nothing else",
+            file.blocks.len() == chain.len() + 1
+                && chain.iter().all(|issuer| issuer.is_ca() && !old.is_ca()),
+            "{}: the file must contain one certificate, a leaf's chain, and nothing else",
             context()
         );
         let expiry = if name == CA {
@@ -148,7 +175,7 @@ fn renew(dir: &Directory<'_>, args: &Renew, console: &mut Console<'_>) -> Result
             let days = args.days.unwrap_or_else(|| ca::days(&old));
             leaf_expiry(&ca, &name, days, console)?
         };
-        renewed.push((name, ca.renew(&old, expiry).with_context(context)?));
+        renewed.push((name, ca.renew(&old, &chain, expiry).with_context(context)?));
     }
     ensure!(
         !renewed.is_empty(),
@@ -169,15 +196,19 @@ fn in_days(days: u32) -> SystemTime {
 
 /// A certificate is unusable after its CA expires, so it never claims a later date.
 fn leaf_expiry(ca: &Ca, name: &str, days: u32, console: &mut Console<'_>) -> Result<SystemTime> {
-    const ADVICE: &str = "extend the CA with `varveutl certs renew DIR ca`";
+    let advice = if ca.is_root() {
+        "extend the CA with `varveutl certs renew DIR ca`"
+    } else {
+        INTERMEDIATE_ADVICE
+    };
     let (requested, limit) = (in_days(days), rfc3339(ca.expiry));
     ensure!(
         ca.expiry > SystemTime::now(),
-        "the CA expired at {limit}; {ADVICE}"
+        "the CA expired at {limit}; {advice}"
     );
     if requested > ca.expiry {
         console.note(&format_args!(
-            "{name}.crt expires with the CA at {limit}; {ADVICE}, then renew {name} with --days {days}"
+            "{name}.crt expires with the CA at {limit}; {advice}, then renew {name} with --days {days}"
         ))?;
     }
     Ok(requested.min(ca.expiry))
@@ -230,7 +261,7 @@ fn hosts(certificate: &X509Certificate<'_>) -> Vec<String> {
         return Vec::new();
     };
     let host = |name: &GeneralName<'_>| match *name {
-        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::DNSName(name) if name != MEMBER_HOST => Some(name.to_owned()),
         GeneralName::IPAddress(bytes) => <[u8; 4]>::try_from(bytes)
             .map(IpAddr::from)
             .or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from))

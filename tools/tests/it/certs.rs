@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, date_time_ymd};
 use varve_testkit::{
     CLIENT_PORT, ClusterPermit, HttpRequest, PEER_PORT, Process, is_healthy, loopback_address,
     member_args, program, required_path, wait_for,
 };
 
 use crate::tool::{run_in, state_of};
+
+mod certs_dir;
 
 const METRICS_PORT: u16 = CLIENT_PORT + 10;
 const DAY: u64 = 86_400;
@@ -278,6 +280,63 @@ fn a_ca_is_not_renewed_if_its_serial_would_change() {
         pki.run("openssl", &format!("{create} {serial}")).unwrap();
         pki.certs("renew . ca");
     }
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn clients_need_only_the_root_of_a_company_ca() {
+    let pki = Pki::new();
+    let openssl = |line: &str| pki.run("openssl", line).unwrap();
+    let mut signer = String::new();
+    for (name, subject) in [
+        ("root", "/DC=com/DC=example/CN=Root"),
+        ("policy", "/O=Example+OU=IT/CN=Policy"),
+        ("ca", "/DC=com/DC=example/OU=a/OU=b/CN=Issuing"),
+    ] {
+        let files = format!("-keyout {name}.key -out {name}.pem -subj {subject}{signer}");
+        openssl(&format!(
+            "req -x509 -nodes -newkey ed25519 -days 900 {files}"
+        ));
+        signer = format!(" -CA {name}.pem -CAkey {name}.key");
+    }
+    let bundle = ["root.pem", "ca.pem", "policy.pem"].map(|file| pki.read(file));
+    fs::write(pki.path("ca.crt"), bundle.concat()).unwrap();
+    let verify = || {
+        for file in ["a.crt", "alice.crt"] {
+            openssl(&format!("verify -CAfile root.pem -untrusted {file} {file}"));
+            assert_eq!(pki.read(file).matches("BEGIN").count(), 3);
+        }
+    };
+    pki.certs("create . --member a=localhost --client alice");
+    verify();
+    pki.certs("renew .");
+    verify();
+    fs::write(pki.path("ca.crt"), &bundle[1]).unwrap();
+    pki.certs("renew .");
+    verify();
+    pki.rejects("renew . ca", "cannot renew itself");
+}
+
+#[test]
+fn name_constraints_are_respected() {
+    let (pki, key) = (Pki::new(), KeyPair::generate().unwrap());
+    let mut params = CertificateParams::default();
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.name_constraints = Some(rcgen::NameConstraints {
+        permitted_subtrees: vec![rcgen::GeneralSubtree::DnsName("example.com".to_owned())],
+        excluded_subtrees: Vec::new(),
+    });
+    fs::write(pki.path("ca.crt"), params.self_signed(&key).unwrap().pem()).unwrap();
+    fs::write(pki.path("ca.key"), key.serialize_pem()).unwrap();
+    pki.rejects(
+        "create . --member a=a.example.com --member b=b.example.org",
+        "b.example.org",
+    );
+    let create = ["certs", "create", ".", "--member=a=a.example.com"];
+    let run = run_in(pki.0.path(), "varveutl", &create);
+    assert_eq!(run.code, Some(0), "{run:?}");
+    assert!(run.err.contains("--peer-cert-allowed-hostname"), "{run:?}");
+    assert!(!varve_tls::directory::is_member(&pki.path("a.crt")).unwrap());
 }
 
 #[test]

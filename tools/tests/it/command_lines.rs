@@ -1,6 +1,7 @@
 //! Command lines that work with etcdctl and etcdutl, run against a Varve member.
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 
@@ -138,6 +139,22 @@ fn offline_commands_accept_global_flags_and_reject_two_databases() {
         ),
     ];
     check(&server, VARVECTL.as_ref(), VARVEUTL.as_ref(), &cases);
+}
+
+#[test]
+fn under_etcds_names_its_version_comes_first() {
+    for (tool, argument, name, first) in [
+        ("varve", "--version", "varve", "varve Version: "),
+        ("varve", "--version", "/usr/bin/etcd", "etcd Version: 3."),
+        ("varveutl", "version", "varveutl", "varveutl version: "),
+        ("varveutl", "version", "etcdutl", "etcdutl version: 3."),
+        ("varvectl", "version", "etcdctl", "etcdctl version: 3."),
+    ] {
+        let mut command = Command::new(program(tool));
+        let output = command.arg0(name).arg(argument).output().unwrap();
+        let text = String::from_utf8(output.stdout).unwrap();
+        assert!(text.starts_with(first) && text.contains(tool), "{text}");
+    }
 }
 
 struct Console {

@@ -12,6 +12,7 @@ const WITHOUT_EFFECT: [&str; 1] = ["logger"];
 /// Returns a valid value other than the default.
 fn sample(setting: &Declaration) -> &'static str {
     match (setting.name.as_str(), setting.kind) {
+        ("advertise-host", _) => "host:7",
         ("archive", _) => "file:///archive",
         ("auth-token", _) => "jwt,sign-method=HS256",
         ("auto-compaction-mode", _) => "revision",
@@ -49,6 +50,16 @@ fn sample(setting: &Declaration) -> &'static str {
 /// Returns the settings without which `name` is invalid or has no effect. The list may include `name`.
 fn prerequisites(name: &str) -> &'static [&'static str] {
     match name {
+        // With these, the directory is not read.
+        "advertise-host" | "certs-dir" => &[
+            "advertise-host",
+            "certs-dir",
+            "cert-file",
+            "key-file",
+            "peer-cert-file",
+            "peer-key-file",
+            "peer-cert-allowed-cn",
+        ],
         "auto-compaction-mode" => &["auto-compaction-retention"],
         "compact-hash-check-time" => &["experimental-compact-hash-check-enabled"],
         "discovery-fallback" | "discovery-proxy" => &["discovery"],

@@ -9,7 +9,7 @@ pub(super) fn redacted() -> Vec<String> {
     redact(std::env::args_os().map(|argument| argument.to_string_lossy().into_owned()))
 }
 
-fn redact(arguments: impl Iterator<Item = String>) -> Vec<String> {
+pub(crate) fn redact(arguments: impl Iterator<Item = String>) -> Vec<String> {
     let mut previous = String::new();
     let redacted = arguments.map(|argument| {
         let shown = match argument.split_once('=') {

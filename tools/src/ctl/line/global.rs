@@ -8,6 +8,7 @@ use clap::{Args, ValueEnum};
 use varve_client::tls::TlsFiles;
 use varve_client::{Client, Config, Endpoint, Secret};
 
+use super::certs_dir;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::password;
 use crate::flags::values;
@@ -75,6 +76,13 @@ pub(crate) struct Global {
     /// CA bundle for verifying servers (PEM). Defaults to the system roots.
     #[arg(long, global = true, value_name = "FILE", value_parser = values::path())]
     pub(crate) cacert: Option<PathBuf>,
+    /// Directory from varveutl certs create. Provides the defaults of --cacert, --cert and --key.
+    #[arg(long, global = true, value_name = "DIR", value_parser = values::path())]
+    pub(crate) certs_dir: Option<PathBuf>,
+    /// Certificate to use from --certs-dir, without .crt. Defaults to the only client certificate,
+    /// or else the only member certificate.
+    #[arg(long, global = true, value_name = "NAME")]
+    pub(crate) cert_name: Option<String>,
     /// NAME[:PASSWORD] for authentication. Prompts if the password is omitted.
     #[arg(long, global = true, default_value = "", hide_default_value = true)]
     pub(crate) user: Secret<String>,
@@ -204,9 +212,35 @@ impl Global {
         Ok(())
     }
 
+    /// `--cert`, `--key` and `--cacert`, with the defaults from `--certs-dir`.
+    fn certificates(&self) -> Result<[Option<PathBuf>; 3], Failure> {
+        let [mut cert, mut key, mut cacert] =
+            [&self.cert, &self.key, &self.cacert].map(Clone::clone);
+        let name = self.cert_name.as_deref();
+        match &self.certs_dir {
+            None if name.is_some() => {
+                return Err(Failure::arguments("--cert-name requires --certs-dir"));
+            }
+            None => {}
+            Some(dir) if dir.as_os_str().is_empty() => {
+                return Err(Failure::arguments(
+                    "empty string is passed to --certs-dir option",
+                ));
+            }
+            Some(dir) => {
+                cacert.get_or_insert_with(|| varve_tls::directory::ca(dir));
+                if cert.is_none() && key.is_none() {
+                    let own = certs_dir::select(dir, name).map_err(Failure::arguments)?;
+                    (cert, key) = (Some(own.cert), Some(own.key));
+                }
+            }
+        }
+        Ok([cert, key, cacert])
+    }
+
     pub(crate) fn tls(&self) -> Result<Option<TlsFiles>, Failure> {
         let files = tls_files(
-            [&self.cert, &self.key, &self.cacert],
+            self.certificates()?.each_ref(),
             self.insecure_transport,
             self.insecure_skip_tls_verify,
         )?;

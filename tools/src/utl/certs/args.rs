@@ -28,9 +28,13 @@ pub(crate) struct Create {
     /// Member name, and the DNS names and IP addresses in its client and peer URLs. Can be repeated
     #[arg(long, value_name = "NAME=HOST,...", value_parser = member)]
     pub(super) member: Vec<Subject>,
-    /// User name of a client. Can be repeated
+    /// User name of a client, which becomes its common name (CN). Can be repeated
     #[arg(long, value_name = "NAME", value_parser = client)]
     pub(super) client: Vec<Subject>,
+    /// Name of a client that logs in with a password. Its certificate has no common name, as the JSON gateway and
+    /// grpc-proxy require with authentication enabled. Can be repeated
+    #[arg(long, value_name = "NAME", value_parser = password_client)]
+    pub(super) password_client: Vec<Subject>,
     #[command(flatten)]
     pub(super) validity: Validity,
 }
@@ -65,6 +69,7 @@ pub(super) struct Validity {
 pub(super) struct Subject {
     pub(super) name: String,
     pub(super) hosts: Vec<String>,
+    pub(super) has_common_name: bool,
 }
 
 /// A name is both a common name and a file name.
@@ -89,6 +94,14 @@ fn client(text: &str) -> Result<Subject, String> {
     Ok(Subject {
         name: name(text)?,
         hosts: Vec::new(),
+        has_common_name: true,
+    })
+}
+
+fn password_client(text: &str) -> Result<Subject, String> {
+    Ok(Subject {
+        has_common_name: false,
+        ..client(text)?
     })
 }
 
@@ -96,6 +109,9 @@ fn member(text: &str) -> Result<Subject, String> {
     let (name, hosts) = text
         .split_once('=')
         .ok_or("expected NAME=HOST,..., such as a=10.0.0.1,a.example.com")?;
+    if name == "root" {
+        return Err("a member with this name would be the root user".to_owned());
+    }
     let hosts = hosts.split(',').map(host).collect::<Result<_, _>>()?;
     Ok(Subject {
         hosts,

@@ -1,20 +1,19 @@
 //! Issues and renews X.509 certificates, without file I/O.
 use std::time::{Duration, SystemTime};
 
-use anyhow::{Context as _, Result, anyhow, bail, ensure};
+use anyhow::{Context as _, Result, anyhow, ensure};
 use aws_lc_rs::signature::{self, UnparsedPublicKey, VerificationAlgorithm};
 use rcgen::{
-    BasicConstraints, CertificateParams, CustomExtension, DistinguishedName, DnType, DnValue,
-    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, PublicKeyData,
-    SignatureAlgorithm,
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose,
 };
-use x509_parser::asn1_rs::{Oid, Tag};
+use varve_tls::directory::{MEMBER_HOST, verify_path};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::ParsedExtension;
 use x509_parser::parse_x509_certificate;
-use x509_parser::x509::X509Name;
 
 use super::args::Subject;
+use super::der::{Fields, pem};
 
 /// Certificates are backdated, so that a host with a slow clock accepts them at once.
 const CLOCK_SKEW: Duration = Duration::from_hours(1);
@@ -35,27 +34,39 @@ const SIGNATURE_ALGORITHMS: [&dyn VerificationAlgorithm; 10] = [
 pub(super) struct Issued {
     pub(super) certificate: String,
     pub(super) key: String,
+    /// Whether the CA's name constraints kept [`MEMBER_HOST`] out of a member's certificate.
+    pub(super) lacks_member_host: bool,
 }
 
 /// A CA with its signing key.
 pub(super) struct Ca {
     issuer: Issuer<'static, KeyPair>,
     subject: Vec<u8>,
+    /// This CA and its issuers in `ca.crt`.
+    path: Vec<Authority>,
     has_key_id: bool,
     pub(super) expiry: SystemTime,
     pub(super) days: u32,
+}
+
+/// A CA's certificate.
+struct Authority {
+    der: Vec<u8>,
+    subject: Vec<u8>,
+    is_root: bool,
 }
 
 impl Ca {
     pub(super) fn generate(expiry: SystemTime) -> Result<Issued> {
         // A unique name distinguishes the old and the new CA during a rotation.
         let name = format!("Varve CA {:08x}", fastrand::u32(..));
-        let mut params = params(common_name(&name), expiry)?;
+        let mut params = params(distinguished_name(DnType::CommonName, &name), expiry)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate()?;
         Ok(Issued {
             certificate: params.self_signed(&key)?.pem(),
+            lacks_member_host: false,
             key: key.serialize_pem(),
         })
     }
@@ -76,116 +87,169 @@ impl Ca {
         });
         let has_key_id = key_id.is_some();
         let mut params = CertificateParams::default();
-        params.distinguished_name = copy_name(certificate.subject())?;
         params.key_identifier_method = KeyIdMethod::PreSpecified(key_id.unwrap_or_default());
+        let path = path(certificate, bundle);
+        let authority = |certificate: &&X509Certificate<'_>| Authority {
+            der: certificate.as_raw().to_vec(),
+            subject: certificate.subject().as_raw().to_vec(),
+            is_root: is_self_issued(certificate),
+        };
         Ok(Self {
             issuer: Issuer::new(params, key),
             subject: certificate.subject().as_raw().to_vec(),
             has_key_id,
-            expiry: expiry(certificate),
+            path: path.iter().map(authority).collect(),
+            expiry: path
+                .iter()
+                .map(|ca| expiry(ca))
+                .fold(expiry(certificate), SystemTime::min),
             days: days(certificate),
         })
     }
 
+    /// Whether the CA is self-signed, so that it can renew itself.
+    pub(super) fn is_root(&self) -> bool {
+        self.path[0].is_root
+    }
+
+    /// Issues a certificate, followed by its chain. Fails unless it verifies, as under a CA's name constraints.
     pub(super) fn issue(&self, subject: &Subject, expiry: SystemTime) -> Result<Issued> {
-        let mut params = params(common_name(&subject.name), expiry)?;
-        params.subject_alt_names = CertificateParams::new(subject.hosts.clone())?.subject_alt_names;
+        let key = KeyPair::generate()?;
+        let plain = self.sign(subject, &subject.hosts, &key, expiry)?;
+        self.verify(&plain)?;
+        let mut marked = None;
+        if !subject.hosts.is_empty() {
+            let hosts = [&subject.hosts[..], &[MEMBER_HOST.to_owned()]].concat();
+            marked = Some(self.sign(subject, &hosts, &key, expiry)?);
+        }
+        let lacks_member_host = marked.take_if(|der| self.verify(der).is_err()).is_some();
+        Ok(Issued {
+            certificate: self.with_chain(&marked.unwrap_or(plain), &[]),
+            key: key.serialize_pem(),
+            lacks_member_host,
+        })
+    }
+
+    fn sign(
+        &self,
+        subject: &Subject,
+        hosts: &[String],
+        key: &KeyPair,
+        expiry: SystemTime,
+    ) -> Result<Vec<u8>> {
+        let attribute = if subject.has_common_name {
+            DnType::CommonName
+        } else {
+            DnType::OrganizationalUnitName
+        };
+        let mut params = params(distinguished_name(attribute, &subject.name), expiry)?;
+        params.subject_alt_names = CertificateParams::new(hosts)?.subject_alt_names;
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = self.has_key_id;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         // Members are also clients of their peers.
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        if !subject.hosts.is_empty() {
+        if !hosts.is_empty() {
             params
                 .extended_key_usages
                 .push(ExtendedKeyUsagePurpose::ServerAuth);
         }
-        let key = KeyPair::generate()?;
-        let signed = params.signed_by(&key, &self.issuer)?;
-        let (_, new) = parse_x509_certificate(signed.der())?;
-        ensure!(
-            self.has_signed(&new),
-            "the CA's subject has an unsupported structure"
-        );
-        Ok(Issued {
-            certificate: signed.pem(),
-            key: key.serialize_pem(),
-        })
+        let draft = params.signed_by(key, &self.issuer)?;
+        let (_, draft) = parse_x509_certificate(draft.der())?;
+        let mut fields = Fields::of(&draft)?;
+        fields.issuer = &self.subject;
+        fields.sign(self.issuer.key())
     }
 
-    /// Returns a copy of `old` in PEM, with a new validity period. A CA keeps its serial number, because the authority key
-    /// identifier of its certificates may include it.
-    pub(super) fn renew(&self, old: &X509Certificate<'_>, expiry: SystemTime) -> Result<String> {
+    fn verify(&self, leaf: &[u8]) -> Result<()> {
+        let mut path = vec![leaf];
+        path.extend(self.path.iter().map(|ca| ca.der.as_slice()));
+        verify_path(&path).map_err(|cause| anyhow!("it would be rejected: {cause}"))
+    }
+
+    /// Appends the intermediate CAs, so that a client needs only the root. Those in `old_chain` that `ca.crt` lacks are kept.
+    fn with_chain(&self, leaf: &[u8], old_chain: &[X509Certificate<'_>]) -> String {
+        let intermediates = || self.path.iter().filter(|ca| !ca.is_root);
+        let kept = old_chain
+            .iter()
+            .filter(|old| !intermediates().any(|ca| ca.subject == old.subject().as_raw()));
+        let mut text = pem(leaf);
+        text.extend(intermediates().map(|ca| pem(&ca.der)));
+        text.extend(kept.map(|old| pem(old.as_raw())));
+        text
+    }
+
+    /// Returns a copy of `old` and its chain in PEM, with a new validity period. A CA keeps its serial number, because the
+    /// authority key identifier of its certificates may include it.
+    pub(super) fn renew(
+        &self,
+        old: &X509Certificate<'_>,
+        chain: &[X509Certificate<'_>],
+        expiry: SystemTime,
+    ) -> Result<String> {
         ensure!(
             self.has_signed(old),
             "it was issued by another CA, or with an unsupported signature algorithm"
         );
-        let mut params = params(copy_name(old.subject())?, expiry)?;
-        if old.is_ca() {
-            params.serial_number = Some(old.raw_serial().to_vec().into());
-        }
-        for extension in old.extensions() {
-            let mut copy =
-                CustomExtension::from_oid_content(&arcs(&extension.oid)?, extension.value.to_vec());
-            copy.set_criticality(extension.critical);
-            params.custom_extensions.push(copy);
-        }
-        let key = PublicKey::of(old)?;
-        let signed = params.signed_by(&key, &self.issuer)?;
-        let (_, new) = parse_x509_certificate(signed.der())?;
         ensure!(
-            self.has_signed(&new) && new.subject().as_raw() == old.subject().as_raw(),
-            "its subject or issuer has an unsupported structure"
+            !old.is_ca() || old.raw_serial().first().is_some_and(|byte| *byte < 0x80),
+            "its serial number is negative, which etcd rejects; rotate the CA instead"
         );
-        ensure!(
-            !old.is_ca() || new.raw_serial() == old.raw_serial(),
-            "its serial number is negative or malformed, and cannot be kept; rotate the CA instead"
-        );
-        Ok(signed.pem())
+        let draft = params(DistinguishedName::new(), expiry)?.self_signed(self.issuer.key())?;
+        let (_, draft) = parse_x509_certificate(draft.der())?;
+        let (new, mut fields) = (Fields::of(&draft)?, Fields::of(old)?);
+        fields.algorithm = new.algorithm;
+        fields.validity = new.validity;
+        if !old.is_ca() {
+            fields.serial = new.serial;
+        }
+        Ok(self.with_chain(&fields.sign(self.issuer.key())?, chain))
     }
 
     fn has_signed(&self, certificate: &X509Certificate<'_>) -> bool {
         certificate.issuer().as_raw() == self.subject
-            && SIGNATURE_ALGORITHMS.into_iter().any(|algorithm| {
-                UnparsedPublicKey::new(algorithm, self.issuer.key().public_key_raw())
-                    .verify(
-                        certificate.tbs_certificate.as_ref(),
-                        &certificate.signature_value.data,
-                    )
-                    .is_ok()
-            })
+            && is_signed_by(certificate, self.issuer.key().public_key_raw())
     }
 }
 
-/// The key of an existing certificate, so that a renewal does not need the private key.
-struct PublicKey<'a>(&'a [u8], &'static SignatureAlgorithm);
-
-impl<'a> PublicKey<'a> {
-    fn of(certificate: &'a X509Certificate<'_>) -> Result<Self> {
-        let info = certificate.public_key();
-        let algorithms = [
-            &rcgen::PKCS_ECDSA_P256_SHA256,
-            &rcgen::PKCS_ECDSA_P384_SHA384,
-            &rcgen::PKCS_ECDSA_P521_SHA512,
-            &rcgen::PKCS_ED25519,
-            &rcgen::PKCS_RSA_SHA256,
-        ];
-        algorithms
-            .into_iter()
-            .map(|algorithm| Self(&info.subject_public_key.data, algorithm))
-            .find(|key| key.subject_public_key_info() == info.raw)
-            .context("unsupported key type")
+/// Returns `ca` and its issuers in `bundle`, up to a root or to the first issuer that is missing.
+fn path<'a, 'b>(
+    ca: &'a X509Certificate<'b>,
+    bundle: &'a [X509Certificate<'b>],
+) -> Vec<&'a X509Certificate<'b>> {
+    let (mut path, mut child) = (vec![ca], ca);
+    while !is_self_issued(child) {
+        let issuers = bundle.iter().filter(|issuer| {
+            issuer.subject().as_raw() == child.issuer().as_raw()
+                && !path.iter().any(|used| used.as_raw() == issuer.as_raw())
+        });
+        // A CA that has changed its key may keep its name.
+        let rank = |issuer: &&X509Certificate<'_>| {
+            let key = &issuer.public_key().subject_public_key.data;
+            (is_signed_by(child, key), expiry(issuer))
+        };
+        let Some(issuer) = issuers.max_by_key(rank) else {
+            break;
+        };
+        path.push(issuer);
+        child = issuer;
     }
+    path
 }
 
-impl PublicKeyData for PublicKey<'_> {
-    fn der_bytes(&self) -> &[u8] {
-        self.0
-    }
+fn is_self_issued(certificate: &X509Certificate<'_>) -> bool {
+    certificate.subject().as_raw() == certificate.issuer().as_raw()
+}
 
-    fn algorithm(&self) -> &'static SignatureAlgorithm {
-        self.1
-    }
+fn is_signed_by(certificate: &X509Certificate<'_>, key: &[u8]) -> bool {
+    SIGNATURE_ALGORITHMS.into_iter().any(|algorithm| {
+        UnparsedPublicKey::new(algorithm, key)
+            .verify(
+                certificate.tbs_certificate.as_ref(),
+                &certificate.signature_value.data,
+            )
+            .is_ok()
+    })
 }
 
 pub(super) fn expiry(certificate: &X509Certificate<'_>) -> SystemTime {
@@ -214,34 +278,8 @@ fn params(subject: DistinguishedName, expiry: SystemTime) -> Result<CertificateP
     Ok(params)
 }
 
-fn common_name(text: &str) -> DistinguishedName {
+fn distinguished_name(attribute: DnType, text: &str) -> DistinguishedName {
     let mut name = DistinguishedName::new();
-    name.push(DnType::CommonName, text);
+    name.push(attribute, text);
     name
-}
-
-/// Keeps the string types, because verifiers compare names byte by byte. rcgen cannot represent repeated
-/// attributes, so callers check the signed result.
-fn copy_name(name: &X509Name<'_>) -> Result<DistinguishedName> {
-    let mut copy = DistinguishedName::new();
-    for attribute in name.iter_attributes() {
-        let value = match (attribute.attr_value().tag(), attribute.as_str()) {
-            (Tag::Utf8String, Ok(text)) => DnValue::Utf8String(text.to_owned()),
-            (Tag::PrintableString, Ok(text)) => DnValue::PrintableString(text.try_into()?),
-            (Tag::Ia5String, Ok(text)) => DnValue::Ia5String(text.try_into()?),
-            _ => bail!("the subject has an unsupported string type"),
-        };
-        copy.push(DnType::from_oid(&arcs(attribute.attr_type())?), value);
-    }
-    Ok(copy)
-}
-
-fn arcs(oid: &Oid<'_>) -> Result<Vec<u64>> {
-    let arcs: Vec<_> = oid.iter().into_iter().flatten().collect();
-    // The DER encoder panics on other prefixes.
-    ensure!(
-        matches!(arcs[..], [0..=2, 0..40, ..]),
-        "unsupported object identifier {oid}"
-    );
-    Ok(arcs)
 }

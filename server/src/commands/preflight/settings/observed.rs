@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use serde::Deserialize;
 use varve_diagnosis::Metrics;
 use varve_raftnode::membership::Member;
+use varve_tls::directory::MEMBER_HOST;
 
 use super::table::{Kind, Setting};
 use crate::commands::preflight::connect::{self, TIMEOUT};
@@ -99,7 +100,11 @@ impl Observed {
             // 0 means the default in the flag, but unlimited in the metric.
             (Kind::Quota, _) => Value::Unknown,
             (_, Some(text)) => parsed(text),
-            _ if self.flags.contains_key("listen-peer-urls") => Value::Default,
+            _ if self.flags.contains_key("listen-peer-urls")
+                || self.flags.contains_key("advertise-host") =>
+            {
+                Value::Default
+            }
             _ => Value::Unknown,
         }
     }
@@ -123,7 +128,26 @@ fn flags(arguments: &[String]) -> BTreeMap<String, String> {
             .trim_start_matches("experimental-");
         flags.insert(name.to_owned(), value.to_owned());
     }
+    add_certs_dir_flags(&mut flags);
     flags
+}
+
+/// Adds the restrictions that `--certs-dir` implies.
+fn add_certs_dir_flags(flags: &mut BTreeMap<String, String>) {
+    let is_set = |flag: &str| flags.get(flag).is_some_and(|value| !value.is_empty());
+    if !is_set("certs-dir") {
+        return;
+    }
+    let mut implied = vec![
+        ("client-cert-auth", "true"),
+        ("peer-client-cert-auth", "true"),
+    ];
+    if !is_set("peer-cert-allowed-cn") {
+        implied.push(("peer-cert-allowed-hostname", MEMBER_HOST));
+    }
+    for (flag, value) in implied {
+        flags.entry(flag.to_owned()).or_insert(value.to_owned());
+    }
 }
 
 #[cfg(test)]

@@ -85,6 +85,8 @@ fn connection_flags(line: &mut Line, global: &Global) {
         ("cacert", global.cacert.as_deref().map(OsStr::new)),
         ("cert", global.cert.as_deref().map(OsStr::new)),
         ("key", global.key.as_deref().map(OsStr::new)),
+        ("certs-dir", global.certs_dir.as_deref().map(OsStr::new)),
+        ("cert-name", global.cert_name.as_deref().map(OsStr::new)),
         ("user", Some(OsStr::new(user))),
         (
             "max-request-bytes",

@@ -1,0 +1,27 @@
+//! Selects the client's certificate in `--certs-dir`.
+use std::path::Path;
+
+use varve_tls::directory::Credentials;
+
+/// Returns the certificate `name`, or else the only client's, or else the only member's. It never chooses between users.
+pub(super) fn select(dir: &Path, name: Option<&str>) -> Result<Credentials, String> {
+    if let Some(name) = name {
+        let found = Credentials::named(dir, name).map_err(|error| error.to_string())?;
+        return found.ok_or_else(|| format!("{} has no {name}.crt", dir.display()));
+    }
+    let mut found = Credentials::list(dir).map_err(|error| error.to_string())?;
+    if !found.iter().all(Credentials::has_hosts) {
+        found.retain(|one| !one.has_hosts());
+    }
+    let dir = dir.display();
+    if found.len() > 1 {
+        let names: Vec<_> = found.iter().map(|one| one.name.as_str()).collect();
+        return Err(format!(
+            "{dir} has several certificates; set --cert-name to one of {}",
+            names.join(", ")
+        ));
+    }
+    found.pop().ok_or_else(|| {
+        format!("{dir} has no certificate with a key; issue one with `varveutl certs create DIR --client NAME`")
+    })
+}

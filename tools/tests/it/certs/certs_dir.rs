@@ -1,0 +1,347 @@
+//! `--certs-dir` in the server, the embedded server, `varvectl` and `varve preflight`.
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use varve_server::{Config, Environment, Parsed, Run, Server};
+use varve_testkit::TIMEOUT;
+use varve_tls::TlsFiles;
+use varve_tls::directory::MEMBER_HOST;
+
+use super::*;
+
+impl Pki {
+    /// Issues a member's certificate. On Linux, loopback connections come from 127.0.0.1.
+    fn member(&self, name: &str) -> Ipv4Addr {
+        let ip = loopback_address();
+        self.certs(&format!("create tls --member {name}={ip},127.0.0.1"));
+        ip
+    }
+
+    fn spawn(&self, server: &Path, name: &str, flags: &str) -> Process {
+        let mut command = Command::new(server);
+        command.current_dir(&self.0).args(flags.split(' '));
+        Process::spawn(&mut command, self.path(&format!("{name}.log"))).unwrap()
+    }
+
+    fn dir_ctl(&self, ip: Ipv4Addr, line: &str) -> Result<String, String> {
+        let flags = "--certs-dir=tls --dial-timeout=60s --command-timeout=60s";
+        self.run(
+            program("varvectl"),
+            &format!("--endpoints={ip}:{CLIENT_PORT} {flags} {line}"),
+        )
+    }
+
+    /// Sends an HTTP request with the certificate `name`, or with none. The response is empty if the connection is rejected.
+    fn request(&self, name: Option<&str>, (ip, port): (Ipv4Addr, u16), request: &str) -> String {
+        let file = |extension| name.map(|name| self.path(&format!("tls/{name}.{extension}")));
+        let files = TlsFiles {
+            cert: file("crt").unwrap_or_default(),
+            key: file("key").unwrap_or_default(),
+            trusted_ca: Some(self.path("tls/ca.crt")),
+            ..TlsFiles::default()
+        };
+        tokio::runtime::Runtime::new().unwrap().block_on(async {
+            let tcp = tokio::net::TcpStream::connect((ip, port)).await.unwrap();
+            let tls = files.client().unwrap();
+            // In TLS 1.3, the client's handshake ends before the server checks its certificate.
+            let mut stream = tls.connect(&ip.to_string(), tcp).await.unwrap();
+            let mut response = Vec::new();
+            drop(stream.write_all(request.as_bytes()).await);
+            drop(stream.read_to_end(&mut response).await);
+            String::from_utf8(response).unwrap()
+        })
+    }
+
+    fn assert_mtls(&self, ip: Ipv4Addr) {
+        let accepts = |port| {
+            [None, Some("alice"), Some("b")].map(|name| {
+                self.request(name, (ip, port), "GET /version HTTP/1.0\r\n\r\n")
+                    .contains("etcdserver")
+            })
+        };
+        assert_eq!(accepts(CLIENT_PORT), [false, true, true]);
+        assert_eq!(accepts(PEER_PORT), [false, false, true]);
+    }
+
+    /// Parses flags in which `DIR` is the certificate directory.
+    fn parse(&self, line: &str, variables: &[(&str, &str)]) -> Result<Run, String> {
+        let dir = |text: &str| text.replace("DIR", self.path("tls").to_str().unwrap());
+        let args: Vec<_> = line.split_whitespace().map(dir).collect();
+        let variables = variables
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), dir(value)));
+        let environment = Environment {
+            variables: variables.collect(),
+            default_host: None,
+        };
+        match Config::parse(&args, &environment).map_err(|error| error.to_string())? {
+            Parsed::Run(run) => Ok(*run),
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+fn flags(name: &str, ip: Ipv4Addr, cluster: &str) -> String {
+    format!(
+        "--name={name} --data-dir {name}.data --certs-dir tls --advertise-host={ip}:{CLIENT_PORT} --initial-cluster={cluster}"
+    )
+}
+
+/// Starts the members a, b and c with five flags each. Also returns their addresses and `--initial-cluster`.
+fn cluster(pki: &Pki) -> ([Process; 3], [Ipv4Addr; 3], String) {
+    let members = ["a", "b", "c"].map(|name| (name, pki.member(name)));
+    pki.certs("create tls --client alice");
+    let urls = members.map(|(name, ip)| format!("{name}=https://{ip}:{PEER_PORT}"));
+    let cluster = urls.join(",");
+    let start = |(name, ip)| pki.spawn(&program("varve"), name, &flags(name, ip, &cluster));
+    let (processes, ips) = (members.map(start), members.map(|(_, ip)| ip));
+    for ip in ips {
+        wait_for("a write", || pki.dir_ctl(ip, "put key value").ok());
+    }
+    (processes, ips, cluster)
+}
+
+#[test]
+fn five_flags_start_a_secure_cluster_that_grows_without_restarts() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let (_members, [a, ..], cluster) = cluster(&pki);
+    pki.assert_mtls(a);
+
+    let d = pki.member("d");
+    let url = format!("https://{d}:{PEER_PORT}");
+    let add = format!("member add d --learner --peer-urls={url}");
+    wait_for("a healthy cluster", || pki.dir_ctl(a, &add).ok());
+    // The name and the data directory follow from the certificate.
+    let joining = format!(
+        "--certs-dir=tls --advertise-host={d}:{CLIENT_PORT} --initial-cluster={cluster},d={url} --initial-cluster-state=existing"
+    );
+    let checked = run_preflight(&pki, &joining);
+    let verified = "--peer-cert-allowed-hostname is";
+    assert!(
+        checked.contains(verified) && checked.contains("Preflight passed"),
+        "{checked}"
+    );
+    let _d = pki.spawn(&program("varve"), "d", &joining);
+    wait_for("the learner to catch up", || {
+        let value = pki.dir_ctl(d, "get key --consistency=s").ok()?;
+        (value == "key\nvalue\n").then_some(())
+    });
+    assert!(pki.path("d.etcd/member").exists());
+}
+
+fn run_preflight(pki: &Pki, flags: &str) -> String {
+    let output = Command::new(program("varve"))
+        .arg("preflight")
+        .args(flags.split(' '))
+        .current_dir(&pki.0)
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn etcd_takes_over_with_the_flags_that_preflight_prints() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let ([mut varve, _b, _c], [a, b, _], cluster) = cluster(&pki);
+    let report = run_preflight(&pki, &(flags("a", a, &cluster) + " --auto-repair"));
+    assert!(report.contains("Preflight passed"), "{report}");
+    let (_, printed) = report.split_once("equivalent etcd flags: ").unwrap();
+    varve.stop(TIMEOUT).unwrap();
+    let etcd = required_path("VARVE_ETCD37");
+    let _etcd = pki.spawn(&etcd, "etcd", printed.lines().next().unwrap());
+    wait_for("a write", || pki.dir_ctl(a, "put other 1").ok());
+    assert_eq!(pki.dir_ctl(a, "get key").unwrap(), "key\nvalue\n");
+    assert_eq!(pki.dir_ctl(b, "get other").unwrap(), "other\n1\n");
+    pki.assert_mtls(a);
+}
+
+#[test]
+fn preflight_prints_quoted_flags_or_file_keys() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=127.0.0.1");
+    let own = "--offline --certs-dir tls -advertise-host 127.0.0.1:7";
+    let report = run_preflight(&pki, &format!("{own} --console --cors * --scrub-rate=1"));
+    let expected = "flags: --cors '*' --listen-client-urls=https://127.0.0.1:7 --listen-peer-urls=https://127.0.0.1:8 ";
+    assert!(report.contains(expected), "{report}");
+    fs::write(
+        pki.path("file"),
+        "certs-dir: tls\nadvertise-host: 127.0.0.1",
+    )
+    .unwrap();
+    let report = run_preflight(&pki, "--offline --config-file=file");
+    let expected = r#"name: "a", client-transport-security.cert-file: "tls/a.crt""#;
+    assert!(report.contains(expected), "{report}");
+}
+
+#[test]
+fn each_certificate_is_only_its_own_user() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let ip = pki.member("a");
+    let flags = format!("--certs-dir=tls --advertise-host={ip}:{CLIENT_PORT} --bcrypt-cost=4");
+    let _member = pki.spawn(&program("varve"), "a", &flags);
+    let ctl = |line: &str| pki.dir_ctl(ip, line);
+    fs::write(pki.path("password"), "secret").unwrap();
+    wait_for("a write", || ctl("put key value").ok());
+    ctl("auth enable --root-password-file=password").unwrap();
+    assert!(ctl("get key").unwrap_err().contains("permission denied"));
+
+    pki.certs("create tls --client root");
+    assert_eq!(ctl("get key").unwrap(), "key\nvalue\n");
+    pki.certs("create tls --password-client app");
+    for (line, cause) in [
+        ("get key", "set --cert-name to one of app, root"),
+        ("get key --cert-name=bob", "tls has no bob.crt"),
+        ("get key --cert-name=app", "user name is empty"),
+        (
+            "get key --cert=tls/a.crt --key=tls/a.key",
+            "permission denied",
+        ),
+    ] {
+        let error = ctl(line).unwrap_err();
+        assert!(error.contains(cause), "{line}: {error}");
+    }
+    ctl("get key --cert-name=root").unwrap();
+
+    pki.certs("renew tls");
+    let body = r#"{"name":"root","password":"secret"}"#;
+    let login = format!(
+        "POST /v3/auth/authenticate HTTP/1.0\r\nContent-Length: {}\r\n\r\n{body}",
+        body.len()
+    );
+    let response = pki.request(Some("app"), (ip, CLIENT_PORT), &login);
+    assert!(response.contains("\"token\""), "{response}");
+}
+
+#[test]
+fn an_embedded_cluster_uses_the_directory() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    pki.certs("create tls --member a=127.0.0.1 --member b=127.0.0.1 --client alice");
+    let builder = Server::builder().temporary().certs_dir(pki.path("tls"));
+    let second = builder.clone().name("b").advertise_host("127.0.0.1:0");
+    let cluster = Server::start_cluster([builder.name("a"), second]).unwrap();
+    for member in &cluster {
+        member.wait_ready(TIMEOUT).unwrap();
+        let put = format!(
+            "--endpoints={} --certs-dir=tls --command-timeout=60s put k v",
+            member.client_url()
+        );
+        pki.run(program("varvectl"), &put).unwrap();
+        let peer = (Ipv4Addr::LOCALHOST, member.peer_url().port());
+        assert_eq!(
+            pki.request(Some("alice"), peer, "GET /version HTTP/1.0\r\n\r\n"),
+            ""
+        );
+    }
+}
+
+#[test]
+fn the_host_sets_the_urls_and_selects_the_certificate() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=10.0.0.1 --member b=::1 --member c=*.example.com");
+    for (host, expected) in [
+        ("10.0.0.1", "a 10.0.0.1:2379 10.0.0.1:2380 10.0.0.1:2380"),
+        ("::1", "b [::1]:2379 [::1]:2380 [::1]:2380"),
+        ("[::1]", "b [::1]:2379 [::1]:2380 [::1]:2380"),
+        ("[::1]:7", "b [::1]:7 [::1]:8 [::1]:8"),
+        (
+            "x.example.com:7",
+            "c x.example.com:7 x.example.com:8 0.0.0.0:8",
+        ),
+    ] {
+        let line = format!("--certs-dir=DIR --advertise-host={host}");
+        let config = pki.parse(&line, &[]).unwrap().config;
+        let urls = [
+            &config.advertise_client_urls,
+            &config.initial_advertise_peer_urls,
+            &config.listen_peer_urls,
+        ];
+        let addresses = urls.map(|urls| urls[0].address()).join(" ");
+        assert_eq!(format!("{} {addresses}", config.name), expected);
+    }
+}
+
+#[test]
+fn explicit_flags_win() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=10.0.0.1");
+    let config = |more: &str| {
+        let line = format!("--certs-dir=DIR --advertise-host=10.0.0.1 {more}");
+        pki.parse(&line, &[]).unwrap().config
+    };
+    let set = config(
+        "--name=n --cert-file=c --key-file=k --peer-cert-allowed-cn=x --listen-peer-urls=https://0.0.0.0:9",
+    );
+    assert_eq!((&*set.name, set.listen_peer_urls[0].port()), ("n", 9));
+    let (client, peer) = (set.client_tls.unwrap(), set.peer_tls.unwrap());
+    assert_eq!(
+        (client.cert, peer.cert),
+        ("c".into(), pki.path("tls/a.crt"))
+    );
+    assert!(peer.allowed_cns == ["x"] && peer.allowed_hostnames.is_empty());
+    assert!(config("--peer-auto-tls").peer_tls.is_none());
+    for (more, has_ca) in [
+        ("--trusted-ca-file=", true),
+        ("--client-cert-auth=false", true),
+        ("--trusted-ca-file= --client-cert-auth=false", false),
+    ] {
+        let ca = config(more).client_tls.unwrap().trusted_ca;
+        assert_eq!(ca.is_some(), has_ca, "{more}");
+    }
+}
+
+#[test]
+fn one_variable_alone_is_not_meant_for_varve() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=10.0.0.1");
+    let (dir, host) = (
+        ("ETCD_CERTS_DIR", "DIR"),
+        ("ETCD_ADVERTISE_HOST", "10.0.0.1"),
+    );
+    for variable in [dir, host] {
+        let Run { config, warnings } = pki.parse("", &[variable]).unwrap();
+        assert!(config.client_tls.is_none());
+        assert!(format!("{warnings:?}").contains(&format!("ignoring {}", variable.0)));
+    }
+    for (line, variables) in [("", &[dir, host][..]), ("--certs-dir=DIR", &[host])] {
+        let peer = pki.parse(line, variables).unwrap().config.peer_tls.unwrap();
+        assert_eq!(peer.allowed_hostnames, [MEMBER_HOST]);
+    }
+}
+
+#[test]
+fn unusable_settings_name_their_cause() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=10.0.0.1 --member b=10.0.0.1 --client alice");
+    pki.rejects("create tls --member root=10.0.0.1", "the root user");
+    for (name, ip) in [("root", "10.0.0.3"), ("old", "10.0.0.4")] {
+        let mut params = CertificateParams::new([ip.to_owned()]).unwrap();
+        params.distinguished_name.push(DnType::CommonName, name);
+        let key = KeyPair::generate().unwrap();
+        let certificate = params.self_signed(&key).unwrap().pem();
+        fs::write(pki.path(&format!("tls/{name}.crt")), certificate).unwrap();
+        fs::write(pki.path(&format!("tls/{name}.key")), key.serialize_pem()).unwrap();
+    }
+    for (host, cause) in [
+        ("", "requires --advertise-host"),
+        ("10.0.0.1 --certs-dir=", "requires --certs-dir"),
+        ("10.0.0.1 --certs-dir=DIR/none", "failed to read"),
+        ("https://a", "expected one DNS name"),
+        ("a:b", "expected one DNS name"),
+        (":7", "expected one DNS name"),
+        ("0.0.0.0", "listen address"),
+        ("a:65535", "out of range"),
+        ("10.0.0.1", "set --name to one of a, b"),
+        ("10.0.0.2", "no certificate and key for 10.0.0.2"),
+        ("10.0.0.2 --name=a", "valid for 10.0.0.1, not 10.0.0.2"),
+        ("10.0.0.1 --name=alice", "alice.crt"),
+        ("10.0.0.3", "the root user"),
+        ("10.0.0.4", "distinguishes members from clients"),
+    ] {
+        let line = format!("--certs-dir=DIR --advertise-host={host}");
+        let error = pki.parse(&line, &[]).unwrap_err();
+        assert!(error.contains(cause), "{host}: {error}");
+    }
+
+    pki.certs("create one --member a=127.0.0.1");
+    fs::create_dir_all(pki.path("default.etcd/member")).unwrap();
+    let report = run_preflight(&pki, "--offline --certs-dir=one --advertise-host=127.0.0.1");
+    assert!(report.contains("from default.etcd to a.etcd"), "{report}");
+}
