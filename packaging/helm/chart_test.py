@@ -24,6 +24,8 @@ from fake_node import Node, Pod, create_bridge
 
 CHART = Path(__file__).resolve().parent / "varve"
 ROOT = CHART.parents[2]
+RELEASED_CHART = ROOT / "dev/released/7470a41/varve-0.2.0.tgz"
+MANIFEST = ROOT / "packaging/kubernetes/statefulset.yaml"
 ARCHIVE = {
     "archive": {"url": "file:///archive", "lag": "1s", "keySecret": "archive"},
     "extraVolumes": [{"name": "archive", "persistentVolumeClaim": {"claimName": "archive"}}],
@@ -42,9 +44,10 @@ class Release(unittest.TestCase):
         body = {"metadata": {"generateName": "test-", "labels": labels}}
         self.namespace = json.loads(self.api.request("POST", "/api/v1/namespaces", body))["metadata"]["name"]
         self.values: dict[str, Any] = {"image": {"repository": "registry.example.com/varve"}}
+        self.chart = CHART
 
     def helm(self, *command: str, **values: object) -> str:
-        chart = [] if command == ("uninstall",) else [str(CHART), "--values=-"]
+        chart = [] if command == ("uninstall",) else [str(self.chart), "--values=-"]
         options = [f"--namespace={self.namespace}", f"--timeout={TIMEOUT}s"]
         return run(os.environ["VARVE_HELM"], *command, "db", *chart, *options, stdin=json.dumps(self.values | values))
 
@@ -76,6 +79,113 @@ class Manifests(Release):
             self.deploy(**values)
         for heading, page in re.findall(r'Follow "(.*)" in (\S+\.md)', str(caught.exception)):
             self.assertIn(f"# {heading}\n", (ROOT / page).read_text())
+
+    def stateful_set(self, name: str = "db") -> Any:
+        return json.loads(self.api.request("GET", f"/apis/apps/v1/namespaces/{self.namespace}/statefulsets/{name}"))
+
+    def objects(self) -> dict[str, str]:
+        """Returns the UID of each object except Helm's own records."""
+        kinds = "statefulsets,services,secrets,poddisruptionbudgets"
+        items = json.loads(self.kubectl("get", kinds, "--selector=owner!=helm", "-ojson"))["items"]
+        return {f"{item['kind']}/{item['metadata']['name']}": item["metadata"]["uid"] for item in items}
+
+    def set_pods(self, *states: str) -> None:
+        """Stands in for the controllers and the kubelet. Each member is ready, down, terminating or missing."""
+        base = f"/api/v1/namespaces/{self.namespace}"
+        if not self.api.get(self.namespace, "serviceaccounts")["items"]:
+            self.api.request("POST", f"{base}/serviceaccounts", {"metadata": {"name": "default"}})
+        for pod in self.api.get(self.namespace, "pods")["items"]:
+            self.api.request("DELETE", f"{base}/pods/{pod['metadata']['name']}?gracePeriodSeconds=0")
+        spec = self.stateful_set()["spec"]["template"]["spec"] | {"nodeName": "node"}
+        spec["volumes"].append({"name": "data", "emptyDir": {}})
+        for index, state in enumerate(states):
+            if state != "missing":
+                self.api.request("POST", f"{base}/pods", {"metadata": {"name": f"db-{index}"}, "spec": spec})
+                condition = {"type": "Ready", "status": str(state != "down")}
+                self.api.request("PATCH", f"{base}/pods/db-{index}/status", {"status": {"conditions": [condition]}})
+            if state == "terminating":
+                self.api.request("DELETE", f"{base}/pods/db-{index}")
+
+    def test_an_upgrade_does_not_stop_a_second_member(self) -> None:
+        self.deploy()
+        change = {"extraArgs": ["--log-level=warn"]}
+        for state in ("missing", "terminating", "down"):
+            self.set_pods("ready", state, "ready")
+            self.rejects("while db-1 is not ready: that would also stop db-2", **change)
+        # Renewing the certificates restarts nothing.
+        self.deploy()
+        self.deploy(updateStrategy="OnDelete", **change)
+        self.assertEqual(self.stateful_set()["spec"]["updateStrategy"], {"type": "OnDelete"})
+        self.rejects("while db-1 is not ready", **change)
+        # The controller starts with the last pod and waits for it, so a bad upgrade can be corrected.
+        for tag, states in enumerate([("ready", "ready", "down"), ("down",) * 3, ("ready",) * 3]):
+            self.set_pods(*states)
+            self.deploy(image={"repository": "varve", "tag": str(tag)})
+        self.assertEqual(self.stateful_set()["spec"]["updateStrategy"]["type"], "RollingUpdate")
+
+    def test_a_new_pod_is_not_ready_until_dns_caches_have_expired(self) -> None:
+        def delay(name: str) -> object:
+            [container] = self.stateful_set(name)["spec"]["template"]["spec"]["containers"]
+            return container["readinessProbe"].get("initialDelaySeconds")
+
+        for values, seconds in [({}, 40), ({"dnsCacheSeconds": 60}, 70), ({"dnsCacheSeconds": 0}, None)]:
+            self.deploy(**values)
+            self.assertEqual(delay("db"), seconds)
+        self.assertNotIn("initialDelaySeconds", self.helm("template", "--kube-version=1.34.0", members=1))
+        self.kubectl("apply", "-f", str(MANIFEST))
+        self.assertEqual(delay("varve"), 40)
+
+    def test_the_plain_manifest_turns_off_rolling_updates(self) -> None:
+        earlier, count = re.subn(r"  updateStrategy:\n(    .*\n)+", "", MANIFEST.read_text())
+        self.assertEqual(count, 1)
+        self.kubectl("apply", "-f-", stdin=earlier)
+        for _ in range(2):
+            self.kubectl("apply", "-f", str(MANIFEST))
+            self.assertEqual(self.stateful_set("varve")["spec"]["updateStrategy"], {"type": "OnDelete"})
+
+    def test_the_released_chart_is_upgraded_in_place(self) -> None:
+        def members() -> object:
+            return self.stateful_set()["spec"]["template"]["spec"]["containers"][0]["args"]
+
+        self.chart = RELEASED_CHART
+        self.deploy()
+        before = self.objects(), members(), self.secret("db-ca")
+        self.chart = CHART
+        self.rejects("cannot rename db to store", fullnameOverride="store")
+        self.set_pods("down", "ready", "ready")
+        self.rejects("while db-0 is not ready")
+        self.set_pods("ready", "ready", "ready")
+        # With --reuse-values, the templates do not get the defaults of new values.
+        self.helm("upgrade", "--no-hooks", "--reuse-values")
+        self.assertIn('"initialDelaySeconds": 40', json.dumps(self.stateful_set()["spec"]))
+        self.kubectl("patch", "statefulset/db", '--patch={"spec":{"updateStrategy":{"rollingUpdate":null}}}')
+        self.deploy(updateStrategy="OnDelete")
+        self.deploy()
+        self.assertEqual((self.objects(), members(), self.secret("db-ca")), before)
+
+    def test_two_clusters_are_dependencies_of_one_chart(self) -> None:
+        self.chart = Path(tempfile.mkdtemp(dir=self.api.work))
+        shutil.copytree(CHART, self.chart / "charts/varve")
+        aliases = ("a", "b")
+        dependencies = [{"name": "varve", "version": "*", "alias": a, "condition": f"{a}.enabled"} for a in aliases]
+        parent = {"apiVersion": "v2", "name": "app", "version": "1.0.0", "dependencies": dependencies}
+        (self.chart / "Chart.yaml").write_text(json.dumps(parent))
+        self.values = {a: self.values | {"fullnameOverride": "{{ .Release.Name }}-" + a} for a in aliases}
+        self.deploy(b={"enabled": False})
+        first = self.objects()
+        self.deploy()
+        second = self.objects().keys() - first.keys()
+        self.assertEqual(second, {name.replace("/db-a", "/db-b") for name in first})
+        for name in ("db-a", "db-b"):
+            spec = self.stateful_set(name)["spec"]
+            self.assertEqual(spec["selector"]["matchLabels"]["app.kubernetes.io/instance"], name)
+            self.assertNotRegex(json.dumps(spec), rf"\b(?!{name})db\b")
+        self.rejects("cannot rename db-b to db", b=self.values["b"] | {"fullnameOverride": ""})
+
+    def test_the_chart_has_copies_of_the_monitoring_files(self) -> None:
+        self.assertEqual([path for path in (ROOT / "packaging").rglob("*") if path.is_symlink()], [])
+        for path in (ROOT / "packaging/monitoring").iterdir():
+            self.assertEqual((CHART / "monitoring" / path.name).read_text(), path.read_text())
 
     def test_chart_has_the_workspace_version(self) -> None:
         version = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
@@ -119,6 +229,8 @@ class Manifests(Release):
     def test_bad_values_are_rejected(self) -> None:
         self.rejects("members", members=2)
         self.rejects("replicas", replicas=5)
+        self.rejects("invalid name", fullnameOverride="a.b")
+        self.rejects("enabled=false", enabled=False)
         self.rejects("image.repository", image={})
         self.rejects("issuerRef.name", tls={"source": "cert-manager"})
         self.rejects("clusterToken", restore=["restore"])
@@ -296,6 +408,18 @@ class Lifecycle(Release):
         tls = ["--cacert", f"{pod.root}/etc/varve/ca/ca.crt", "--cert", f"{client}.crt", "--key", f"{client}.key"]
         return run("curl", "-sSf", *tls, "--resolve", f"{host}:{pod.address}", f"https://{host}/version")
 
+    def export_snapshot(self) -> Path:
+        """Runs the guide's commands. Port forwarding needs a kubelet, so varvectl runs in the pod's network instead."""
+        page = (ROOT / "docs/guide/src/helm.md").read_text()
+        block = page.split("## Export a snapshot")[1].split("```sh elsewhere")[1].split("```")[0]
+        enter = f"nsenter --net=/run/netns/{self.members()[0].netns}"
+        script = f"""cd {tempfile.mkdtemp(dir=self.files)}; PATH={self.binaries}:$PATH
+            kubectl() {{ [ $1 != port-forward ] || exec sleep {TIMEOUT} >&- 2>&-; env kubectl -n {self.namespace} "$@"; }}
+            varvectl() {{ {enter} varvectl "${{@/:12379/:2379}}"; }}
+            {block}
+            realpath -e backup.db"""
+        return Path(run("bash", "-euo", "pipefail", "-c", script).splitlines()[-1])
+
     def enable_archive(self) -> None:
         run(self.binaries / "varveutl", "archive", "keygen", self.files / "key")
         self.kubectl("create", "secret", "generic", "archive", f"--from-file={self.files}/key")
@@ -343,6 +467,9 @@ class Lifecycle(Release):
         app = self.files / "app"
         self.curl(self.members()[0].root / "etc/varve/member/tls", 2380)
         self.assertRaises(CommandError, self.curl, app, 2380)
+
+        status = run(self.binaries / "varveutl", "snapshot", "status", "-wjson", self.export_snapshot())
+        self.assertEqual(json.loads(status)["revision"], 2)
 
         for pod in self.members():
             pod.process.kill()

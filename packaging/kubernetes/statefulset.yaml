@@ -53,6 +53,10 @@ spec:
   replicas: 3
   # Start all pods together, because the first cannot become ready without a quorum.
   podManagementPolicy: Parallel
+  # A rolling update would stop a second member while one is down. Evict the pods instead, as the guide describes.
+  updateStrategy:
+    type: OnDelete
+    rollingUpdate: null
   selector:
     matchLabels:
       app.kubernetes.io/name: varve
@@ -116,6 +120,8 @@ spec:
             httpGet:
               path: /readyz
               port: client
+            # Peers dial the pod's old address until DNS caches expire (30 s), so no other member may stop before that.
+            initialDelaySeconds: 40
             periodSeconds: 5
             timeoutSeconds: 5
           livenessProbe:

@@ -1,10 +1,20 @@
 # See docs/guide/src/helm.md for the procedures that use these values.
 
+# For a parent chart's `condition`.
+enabled: true
+# The prefix of all names, called NAME below. It may be a template, such as "{{ .Release.Name }}-store".
+# Fixed at installation. Default: the release name.
+fullnameOverride: ""
+
 # 1, 3 or 5. Fixed at installation.
 members: 3
-# Makes the cluster ID unique. Set a new value for each restore. Default: NAMESPACE/RELEASE.
+# Makes the cluster ID unique. Set a new value for each restore. Default: NAMESPACE/NAME.
 clusterToken: ""
 clusterDomain: cluster.local
+# How long cluster DNS may return a pod's old address. A new pod becomes ready 10 seconds after that. 0 disables the delay.
+dnsCacheSeconds: 30
+# RollingUpdate, or OnDelete to replace the pods yourself.
+updateStrategy: RollingUpdate
 
 image:
   # Required: your build of the non-root image in packaging/Dockerfile.
@@ -32,7 +42,7 @@ tls:
 auth:
   # Create the root user and enable authentication. Changing this to false does not disable it.
   enabled: true
-  # A Secret with the key `password`. Default: a random password in RELEASE-root-password.
+  # A Secret with the key `password`. Default: a random password in NAME-root-password.
   existingSecret: ""
 
 # Fixed at installation. To grow the volumes, edit their claims.

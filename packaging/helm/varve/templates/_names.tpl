@@ -1,17 +1,22 @@
+{{/* The prefix of all names. The members' stored URLs contain it, so its default must never change. */}}
+{{- define "varve.name" -}}
+{{ tpl (.Values.fullnameOverride | default "") . | default .Release.Name }}
+{{- end }}
+
 {{- define "varve.selector" -}}
 app.kubernetes.io/name: varve
-app.kubernetes.io/instance: {{ quote .Release.Name }}
+app.kubernetes.io/instance: {{ include "varve.name" . | quote }}
 app.kubernetes.io/component: member
 {{- end }}
 
-{{/* Takes the root context and a suffix for the release name. */}}
+{{/* Takes the root context and a suffix for the name. */}}
 {{- define "varve.metadata" -}}
 {{- $ := first . -}}
-name: {{ print $.Release.Name (last .) | quote }}
+name: {{ print (include "varve.name" $) (last .) | quote }}
 namespace: {{ quote $.Release.Namespace }}
 labels:
   app.kubernetes.io/name: varve
-  app.kubernetes.io/instance: {{ quote $.Release.Name }}
+  app.kubernetes.io/instance: {{ include "varve.name" $ | quote }}
   app.kubernetes.io/managed-by: {{ $.Release.Service }}
 {{- end }}
 
@@ -20,7 +25,7 @@ labels:
 {{- end }}
 
 {{- define "varve.domain" -}}
-{{ .Release.Name }}.{{ .Release.Namespace }}.svc
+{{ include "varve.name" . }}.{{ .Release.Namespace }}.svc
 {{- end }}
 
 {{/* Takes the root context and a pod name. Returns that member's URL without a port. */}}
@@ -29,13 +34,13 @@ labels:
 {{- end }}
 
 {{- define "varve.endpoint" -}}
-{{ include "varve.scheme" . }}://{{ .Release.Name }}-client.{{ .Release.Namespace }}.svc:2379
+{{ include "varve.scheme" . }}://{{ include "varve.name" . }}-client.{{ .Release.Namespace }}.svc:2379
 {{- end }}
 
 {{/* The DNS names in the certificate that all members share. */}}
 {{- define "varve.dnsNames" -}}
 - localhost
-{{- range list (print "*." .Release.Name) (print .Release.Name "-client") }}
+{{- range list (print "*." (include "varve.name" .)) (print (include "varve.name" .) "-client") }}
 {{- if not (hasPrefix "*" .) }}
 - {{ . }}
 - {{ . }}.{{ $.Release.Namespace }}
@@ -46,5 +51,5 @@ labels:
 {{- end }}
 
 {{- define "varve.passwordSecret" -}}
-{{ .Values.auth.existingSecret | default (print .Release.Name "-root-password") }}
+{{ .Values.auth.existingSecret | default (print (include "varve.name" .) "-root-password") }}
 {{- end }}

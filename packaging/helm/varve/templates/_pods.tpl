@@ -47,14 +47,14 @@ securityContext:
 {{- $ := first . -}}
 {{- $peers := list -}}
 {{- range until (int $.Values.members) -}}
-{{- $name := printf "%s-%d" $.Release.Name . -}}
+{{- $name := printf "%s-%d" (include "varve.name" $) . -}}
 {{- $peers = append $peers (printf "%s=%s:2380" $name (include "varve.url" (list $ $name))) -}}
 {{- end -}}
 - --name={{ last . }}
 - --data-dir=/var/lib/varve/data
 - --initial-advertise-peer-urls={{ include "varve.url" . }}:2380
 - --initial-cluster={{ join "," $peers }}
-- {{ $.Values.clusterToken | default (print $.Release.Namespace "/" $.Release.Name) | print "--initial-cluster-token=" | quote }}
+- {{ $.Values.clusterToken | default (print $.Release.Namespace "/" (include "varve.name" $)) | print "--initial-cluster-token=" | quote }}
 {{- end }}
 
 {{- define "varve.dataMounts" -}}
@@ -107,12 +107,12 @@ securityContext:
     name: {{ quote .Values.tls.caConfigMap }}
   {{- else }}
   secret:
-    secretName: {{ .Release.Name }}-member-tls
+    secretName: {{ include "varve.name" . }}-member-tls
   {{- end }}
     items: [{key: ca.crt, path: ca.crt}]
 {{- if .Values.tls.clientCertAuth }}
 - name: root-tls
-  secret: {secretName: {{ .Release.Name }}-root-tls, defaultMode: 0440}
+  secret: {secretName: {{ include "varve.name" . }}-root-tls, defaultMode: 0440}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -1,4 +1,4 @@
-{{- $exists := lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-root-password") }}
+{{- $exists := lookup "v1" "Secret" .Release.Namespace (print (include "varve.name" .) "-root-password") }}
 {{- if and .Values.auth.enabled (not .Values.auth.existingSecret) (not $exists) }}
 apiVersion: v1
 kind: Secret
@@ -24,7 +24,7 @@ spec:
   template:
     metadata:
       labels:
-        app.kubernetes.io/instance: {{ quote .Release.Name }}
+        app.kubernetes.io/instance: {{ include "varve.name" . | quote }}
         app.kubernetes.io/component: auth
     spec:
       {{- include "varve.pod" . | nindent 6 }}

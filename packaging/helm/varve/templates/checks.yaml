@@ -1,11 +1,26 @@
 {{- /* Rejects changes that the stored cluster membership cannot follow. Renders nothing. */ -}}
 {{- $procedure := "Follow \"Restore or resize\" in docs/guide/src/helm.md." }}
-{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" .Release.Name) }}
-{{- fail "the release name must start with a letter, contain no dots and have at most 45 characters" }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" (include "varve.name" .)) }}
+{{- fail (printf "invalid name %q: use at most 45 lowercase letters, digits and hyphens, starting with a letter. Set fullnameOverride or choose another release name." (include "varve.name" .)) }}
+{{- end }}
+{{- if not (dig "enabled" true .Values.AsMap) }}
+{{- fail "enabled=false has no effect unless a parent chart names it as the condition of this dependency" }}
+{{- end }}
+
+{{- /* A new name would replace the members with empty ones. Chart 0.2 did not record its path. */}}
+{{- if .Release.IsUpgrade }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- $isVarve := eq (dig "metadata" "labels" "app.kubernetes.io/name" "" .) "varve" }}
+{{- $inRelease := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" .) $.Release.Name }}
+{{- $path := dig "metadata" "annotations" "varve/chart" $.Template.BasePath . }}
+{{- if and $isVarve $inRelease (eq $path $.Template.BasePath) (ne .metadata.name (include "varve.name" $)) }}
+{{- fail (printf "cannot rename %s to %s: fullnameOverride is fixed at installation. %s" .metadata.name (include "varve.name" $) $procedure) }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- $claims := list }}
-{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
+{{- with lookup "apps/v1" "StatefulSet" .Release.Namespace (include "varve.name" .) }}
 {{- if $.Values.restore }}
 {{- fail (print "cannot restore into an installed cluster. " $procedure) }}
 {{- end }}
@@ -15,7 +30,7 @@
 {{- fail "restore applies only to helm install. To start the members, run helm upgrade -f FILE without it." }}
 {{- end }}
 {{- range $index := until 5 }}
-{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $.Release.Name $index) }}
+{{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "varve.name" $) $index) }}
 {{- if $.Values.restore }}
 {{- fail (printf "cannot restore while the claim %s exists. %s" .metadata.name $procedure) }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- /* The files are copies of packaging/monitoring, because some tools drop symbolic links. */ -}}
 {{- $metadata := merge (include "varve.metadata" (list . "") | fromYaml) (pick .Values.monitoring "labels") }}
 {{- if .Values.monitoring.podMonitor }}
 apiVersion: monitoring.coreos.com/v1
@@ -21,7 +22,7 @@ kind: PrometheusRule
 metadata:
   {{- toYaml $metadata | nindent 2 }}
 spec:
-  {{- .Files.Get "monitoring/alerts.yml" | nindent 2 }}
+  {{- .Files.Get "monitoring/alerts.yml" | required "the chart lacks monitoring/alerts.yml" | nindent 2 }}
 {{- end }}
 {{- if .Values.monitoring.dashboard }}
 ---
@@ -31,5 +32,5 @@ metadata:
   {{- include "varve.metadata" (list . "-dashboard") | nindent 2 }}
     grafana_dashboard: "1"
 data:
-  varve.json: {{ .Files.Get "monitoring/dashboard.json" | toJson }}
+  varve.json: {{ .Files.Get "monitoring/dashboard.json" | required "the chart lacks monitoring/dashboard.json" | toJson }}
 {{- end }}

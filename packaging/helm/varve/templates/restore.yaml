@@ -1,7 +1,7 @@
 {{- if .Values.restore }}
 {{- $_ := required "a restore needs a new clusterToken" .Values.clusterToken }}
 {{- range until (int .Values.members) }}
-{{- $member := printf "%s-%d" $.Release.Name . }}
+{{- $member := printf "%s-%d" (include "varve.name" $) . }}
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
@@ -13,7 +13,7 @@ metadata:
   annotations:
     # The StatefulSet takes over this claim.
     helm.sh/resource-policy: keep
-    varve/restore-job: {{ $.Release.Name }}-restore-{{ . }}
+    varve/restore-job: {{ include "varve.name" $ }}-restore-{{ . }}
     {{- include "varve.claimAnnotations" $ | nindent 4 }}
 spec:
   {{- include "varve.claimSpec" $ | nindent 2 }}
@@ -29,7 +29,7 @@ spec:
     metadata:
       labels:
         app.kubernetes.io/name: varve
-        app.kubernetes.io/instance: {{ quote $.Release.Name }}
+        app.kubernetes.io/instance: {{ include "varve.name" $ | quote }}
         app.kubernetes.io/component: restore
     spec:
       {{- include "varve.pod" $ | nindent 6 }}

@@ -1,7 +1,7 @@
 {{- /* Claims outlive their restore Jobs. Records the restored ones, and rejects the others, which would start empty. */ -}}
 {{- if not .Values.restore }}
 {{- $procedure := "Follow \"Restore or resize\" in docs/guide/src/helm.md." }}
-{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print .Release.Name "-restored") }}
+{{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "varve.name" .) "-restored") }}
 {{- $restored := $record.data | default dict }}
 {{- /* A recorded claim proves that the members have run. A rollback then reruns the Jobs, which fail on their data. */}}
 {{- $hasRun := false }}
@@ -9,9 +9,9 @@
 {{- $hasRun = or $hasRun (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name | dig "metadata" "uid" "" | eq $uid) }}
 {{- end }}
 {{- range until ($hasRun | ternary 0 (int .Values.members)) }}
-{{- $name := printf "data-%s-%d" $.Release.Name . }}
+{{- $name := printf "data-%s-%d" (include "varve.name" $) . }}
 {{- $claim := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $name }}
-{{- $job := lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore-%d" $.Release.Name .) }}
+{{- $job := lookup "batch/v1" "Job" $.Release.Namespace (printf "%s-restore-%d" (include "varve.name" $) .) }}
 {{- $deleted := printf "cannot start the members: the claim %s was deleted during the restore. %s" $name $procedure }}
 {{- if and $job (not $claim) }}
 {{- fail $deleted }}

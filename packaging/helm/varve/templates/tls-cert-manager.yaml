@@ -7,7 +7,7 @@ kind: Certificate
 metadata:
   {{- include "varve.metadata" (list $ (print "-" .)) | nindent 2 }}
 spec:
-  secretName: {{ $.Release.Name }}-{{ . }}-tls
+  secretName: {{ include "varve.name" $ }}-{{ . }}-tls
   issuerRef: {{ toJson $.Values.tls.issuerRef }}
   duration: {{ mul $.Values.tls.days 24 }}h
   privateKey: {algorithm: ECDSA, size: 256, rotationPolicy: Always}
@@ -15,7 +15,7 @@ spec:
   commonName: root
   usages: [digital signature, client auth]
   {{- else }}
-  commonName: {{ $.Release.Name }}-member
+  commonName: {{ include "varve.name" $ }}-member
   usages: [digital signature, client auth, server auth]
   ipAddresses: [127.0.0.1]
   dnsNames:

@@ -1,5 +1,5 @@
 {{- if eq .Values.tls.source "generated" }}
-{{- $secret := lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-ca") }}
+{{- $secret := lookup "v1" "Secret" .Release.Namespace (print (include "varve.name" .) "-ca") }}
 {{- $old := $secret.data | default dict }}
 {{- $signer := first .Values.tls.cas }}
 {{- with get $old "signer" | b64dec }}
@@ -15,18 +15,18 @@
 {{- $crt := print . ".crt" }}
 {{- $key := print . ".key" }}
 {{- if hasKey $old $crt }}
-{{- $_ := required (printf "the Secret %s-ca has %s but no %s. Restore that Secret." $.Release.Name $crt $key) (get $old $key) }}
+{{- $_ := required (printf "the Secret %s-ca has %s but no %s. Restore that Secret." (include "varve.name" $) $crt $key) (get $old $key) }}
 {{- $data = merge $data (pick $old $crt $key) }}
 {{- else }}
-{{- $new := genCAWithKey (print $.Release.Name " " .) 3650 (genPrivateKey "ecdsa") }}
+{{- $new := genCAWithKey (print (include "varve.name" $) " " .) 3650 (genPrivateKey "ecdsa") }}
 {{- $data = merge $data (dict $crt (b64enc $new.Cert) $key (b64enc $new.Key)) }}
 {{- end }}
 {{- $bundle = print $bundle (get $data $crt | b64dec) }}
 {{- end }}
 {{- $ca := buildCustomCert (get $data (print $signer ".crt")) (get $data (print $signer ".key")) }}
-{{- with lookup "v1" "Secret" .Release.Namespace (print .Release.Name "-member-tls") }}
+{{- with lookup "v1" "Secret" .Release.Namespace (print (include "varve.name" .) "-member-tls") }}
 {{- if not (dig "data" "ca.crt" "" . | b64dec | contains (trim $ca.Cert)) }}
-{{- fail (printf "the Secret %s does not trust the CA %q, so a new certificate would lock out all clients. Restore the Secret %s-ca, or delete %[1]s to replace the CA." .metadata.name $signer $.Release.Name) }}
+{{- fail (printf "the Secret %s does not trust the CA %q, so a new certificate would lock out all clients. Restore the Secret %s-ca, or delete %[1]s to replace the CA." .metadata.name $signer (include "varve.name" $)) }}
 {{- end }}
 {{- $unknown := get .data "ca.crt" | b64dec }}
 {{- range omit $old "signer" }}
@@ -34,7 +34,7 @@
 {{- end }}
 {{- range $.Values.tls.cas }}
 {{- if and (contains "BEGIN CERTIFICATE" $unknown) (not (hasKey $old (print . ".crt"))) }}
-{{- fail (printf "the Secret %s-member-tls trusts a CA that %[1]s-ca lacks, and a new CA %[2]q would replace it. Restore the Secret %[1]s-ca. If it is lost, first upgrade without %[2]q in tls.cas, which locks out the clients that use the lost CA." $.Release.Name .) }}
+{{- fail (printf "the Secret %s-member-tls trusts a CA that %[1]s-ca lacks, and a new CA %[2]q would replace it. Restore the Secret %[1]s-ca. If it is lost, first upgrade without %[2]q in tls.cas, which locks out the clients that use the lost CA." (include "varve.name" $) .) }}
 {{- end }}
 {{- end }}
 {{- end }}
@@ -50,7 +50,7 @@ data:
 {{- /* Templates cannot read an expiry time, so every upgrade renews the certificates. */}}
 {{- $days := int .Values.tls.days }}
 {{- $names := include "varve.dnsNames" . | fromYamlArray }}
-{{- $issued := dict "member" (genSignedCertWithKey (print .Release.Name "-member") (list "127.0.0.1") $names $days $ca (genPrivateKey "ecdsa")) }}
+{{- $issued := dict "member" (genSignedCertWithKey (print (include "varve.name" .) "-member") (list "127.0.0.1") $names $days $ca (genPrivateKey "ecdsa")) }}
 {{- if .Values.tls.clientCertAuth }}
 {{- $_ := set $issued "root" (genSignedCertWithKey "root" nil nil $days $ca (genPrivateKey "ecdsa")) }}
 {{- end }}

@@ -1,0 +1,132 @@
+{{/* The StatefulSet's pod template. */}}
+{{- define "varve.member" -}}
+{{- $scheme := include "varve.scheme" . }}
+{{- $url := include "varve.url" (list . "$(POD_NAME)") -}}
+metadata:
+  labels:
+    {{- include "varve.selector" . | nindent 4 }}
+  {{- with .Values.podAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
+spec:
+  {{- include "varve.pod" . | nindent 2 }}
+  {{- include "varve.placement" (list . "member") | nindent 2 }}
+  containers:
+    - name: varve
+      {{- include "varve.container" . | nindent 6 }}
+      command: [/usr/bin/varve]
+      args:
+        {{- include "varve.identityArgs" (list . "$(POD_NAME)") | nindent 8 }}
+        - --advertise-client-urls={{ $url }}:2379
+        - --listen-client-urls={{ $scheme }}://0.0.0.0:2379
+        - --listen-peer-urls={{ $scheme }}://0.0.0.0:2380
+        - --listen-metrics-urls=http://0.0.0.0:2381
+        {{- /* Helm reads numbers as floats, and would print 1e+06. */}}
+        {{- $retention := .Values.autoCompactionRetention }}
+        - {{ kindIs "string" $retention | ternary $retention (int64 $retention) | print "--auto-compaction-retention=" | quote }}
+        {{- if gt (int .Values.members) 1 }}
+        - --auto-rejoin
+        {{- end }}
+        {{- if eq $scheme "https" }}
+        - --cert-file=/etc/varve/member/tls.crt
+        - --key-file=/etc/varve/member/tls.key
+        {{- if .Values.tls.clientCertAuth }}
+        - --client-cert-auth
+        - --trusted-ca-file=/etc/varve/ca/ca.crt
+        {{- end }}
+        - --peer-cert-file=/etc/varve/member/tls.crt
+        - --peer-key-file=/etc/varve/member/tls.key
+        - --peer-client-cert-auth
+        - --peer-trusted-ca-file=/etc/varve/ca/ca.crt
+        # DNS lags behind a pod's new address, so peers are identified by their shared certificate instead.
+        - --peer-skip-client-san-verification
+        - --peer-cert-allowed-hostname={{ include "varve.name" . }}-0.{{ include "varve.domain" . }}
+        {{- end }}
+        {{- if .Values.archive.url }}
+        - {{ print "--archive=" .Values.archive.url | quote }}
+        - --archive-keep={{ .Values.archive.keep }}
+        - --archive-lag={{ .Values.archive.lag }}
+        {{- if .Values.archive.keySecret }}
+        - --archive-key-file=/etc/varve/archive/key
+        {{- end }}
+        {{- end }}
+        {{- range .Values.extraArgs }}
+        - {{ quote . }}
+        {{- end }}
+      env:
+        - name: POD_NAME
+          valueFrom:
+            fieldRef: {fieldPath: metadata.name}
+        - {name: ETCDCTL_ENDPOINTS, value: "{{ $url }}:2379"}
+        {{- include "varve.clientEnv" . | nindent 8 }}
+        {{- range .Values.extraEnv }}
+        - {{ toJson . }}
+        {{- end }}
+      {{- with .Values.archive.credentialsSecret }}
+      envFrom:
+        - secretRef: {name: {{ quote . }}}
+      {{- end }}
+      ports:
+        - {name: client, containerPort: 2379}
+        - {name: peer, containerPort: 2380}
+        - {name: metrics, containerPort: 2381}
+      # Allow 30 minutes to open or restore a large database, or to receive a snapshot.
+      startupProbe:
+        httpGet: {path: /readyz, port: metrics}
+        periodSeconds: 2
+        failureThreshold: 900
+      readinessProbe:
+        httpGet: {path: /readyz, port: metrics}
+        {{- $cache := dig "dnsCacheSeconds" 30 .Values.AsMap | int }}
+        {{- if and $cache (gt (int .Values.members) 1) }}
+        # Peers dial the pod's old address until DNS caches expire, so no other member may stop before that.
+        # Unlike minReadySeconds, this also holds back evictions.
+        initialDelaySeconds: {{ add $cache 10 }}
+        {{- end }}
+        periodSeconds: 5
+        timeoutSeconds: 5
+      livenessProbe:
+        httpGet: {path: /livez, port: metrics}
+        periodSeconds: 10
+        timeoutSeconds: 5
+        failureThreshold: 6
+      volumeMounts:
+        {{- include "varve.dataMounts" . | nindent 8 }}
+        {{- if eq $scheme "https" }}
+        {{- include "varve.clientMounts" . | nindent 8 }}
+        - {name: member-tls, mountPath: /etc/varve/member, readOnly: true}
+        {{- end }}
+  volumes:
+    {{- include "varve.dataVolumes" . | nindent 4 }}
+    {{- if eq $scheme "https" }}
+    {{- include "varve.clientVolumes" . | nindent 4 }}
+    - name: member-tls
+      secret: {secretName: {{ include "varve.name" . }}-member-tls, defaultMode: 0440}
+    {{- end }}
+{{- end }}
+
+{{/*
+Takes the root context and the checksum of the new pod template. The StatefulSet controller replaces pods from the highest
+ordinal down. It ignores the disruption budget, and pods with a lower ordinal that are not ready.
+*/}}
+{{- define "varve.checkRollingUpdate" -}}
+{{- $ := first . }}
+{{- $name := include "varve.name" $ }}
+{{- $installed := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
+{{- if and $installed (ne (last .) (dig "metadata" "annotations" "varve/pods-checksum" "" $installed)) }}
+{{- $down := "" }}
+{{- range until (int $.Values.members) }}
+{{- $member := printf "%s-%d" $name . }}
+{{- $pod := lookup "v1" "Pod" $.Release.Namespace $member }}
+{{- $ready := false }}
+{{- range dig "status" "conditions" list $pod }}
+{{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) }}
+{{- end }}
+{{- if or (not $ready) (dig "metadata" "deletionTimestamp" "" $pod) }}
+{{- $down = $member }}
+{{- else if $down }}
+{{- fail (printf "cannot update the pods while %s is not ready: that would also stop %s. Follow \"Upgrades\" in docs/guide/src/helm.md." $down $member) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end }}
