@@ -74,6 +74,17 @@ fn an_unconfirmed_donor_must_match_the_intact_rows() {
 }
 
 #[test]
+fn a_corrupt_root_page_does_not_hide_the_intact_rows() {
+    for change in [forge as fn(&Path), drop_newest_row] {
+        let group = beside_wrong_donor(change, false);
+        // The root page has the names of the buckets, and the small buckets themselves.
+        let database = group.seats[1].data_dir.join("member/snap/db");
+        alter(&database, "members_removed", "members_removee");
+        assert_is_refused(group, "the write at revision 13");
+    }
+}
+
+#[test]
 fn an_unconfirmed_donor_must_have_the_newest_and_the_compacted_keys() {
     for compacts in [false, true] {
         assert_is_refused(

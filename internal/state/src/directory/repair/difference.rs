@@ -2,29 +2,44 @@
 //!
 //! If they differ, nothing shows which one is wrong, and the copy would hide the difference from later comparisons.
 use std::cmp::Ordering;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, Engine as _, KeyRange, Snapshot};
+use varve_backend_btree::BtreeSalvage;
 use varve_mvcc::{RowKey, schema};
 use varve_proto::leasepb::Lease;
 use varve_proto::prost::Message as _;
 
 use super::replicated::replicated;
 use crate::database::Database;
-use crate::directory::evidence::{number, salvage};
+use crate::directory::evidence::{StoredState, number, salvage};
+use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
 const AUTH_REVISION: &[u8] = b"authRevision";
 
 /// Describes the first row that should be the same in `old` and in the database at `file`, and is not.
 pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartError> {
-    let (Some(path), Some(own)) = (old.current_path()?, unless_corrupt(old.inspect())?) else {
+    let Some(path) = old.current_path()? else {
         return Ok(None);
     };
     let other = old.open_read_only(file)?;
-    let (own, other) = (own.snapshot()?, other.snapshot()?);
+    let other = other.snapshot()?;
+    let write = |row: &[u8]| {
+        format!(
+            "the write at revision {}",
+            revision(row).unwrap_or_default()
+        )
+    };
+    if let Some(row) = differing_leaf_row(old, &path, &*other)? {
+        return Ok(Some(write(&row)));
+    }
+    let Some(own) = unless_corrupt(old.inspect())? else {
+        return Ok(None);
+    };
+    let own = own.snapshot()?;
     let pair = Pair {
         old,
         path: &path,
@@ -33,8 +48,7 @@ pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartEr
     };
     let progress = pair.compare(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
     if let Some(row) = pair.differing_key_row(progress)? {
-        let revision = revision(&row).unwrap_or_default();
-        return Ok(Some(format!("the write at revision {revision}")));
+        return Ok(Some(write(&row)));
     }
     let auth = pair.compare(schema::AUTH, AUTH_REVISION)?;
     // Only the database that has applied more can have the higher auth revision.
@@ -57,6 +71,55 @@ pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartEr
         }
     }
     Ok(None)
+}
+
+/// A write that `other` contradicts, in a B+tree leaf that passes its checksum.
+///
+/// No lookup reaches the leaves below a corrupt page, or any in a truncated file. A corrupt pointer can lead to an
+/// outdated leaf, but a revision never changes.
+fn differing_leaf_row(
+    old: &Database,
+    path: &Path,
+    other: &dyn Snapshot,
+) -> Result<Option<Vec<u8>>, StartError> {
+    if old.kind != EngineKind::Btree {
+        return Ok(None);
+    }
+    let file = BtreeSalvage::open_with_checksums(&old.fs, path).ok();
+    let Some(mut file) = file.filter(|file| matches!(file.has_checksums(), Ok(true))) else {
+        return Ok(None);
+    };
+    let Some((root, page_bytes)) = file.metas().first().map(|it| (it.root, it.page_size)) else {
+        return Ok(None);
+    };
+    let applied = other.get(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
+    let applied = applied.as_ref().and_then(number);
+    let own = StoredState::read(old, false)?.fingerprint;
+    let is_as_far = own.is_some_and(|own| Some(own.position.index) <= applied);
+    let compacted = other.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
+    let compacted = compacted.and_then(|row| revision(&row));
+    let (newest, mut rows, mut bytes) = (newest_revision(other)?, BTreeSet::new(), 0);
+    let mut compare = |pair: varve_backend::Result<(Bytes, Bytes)>| -> Result<(), StartError> {
+        let Ok((row, value)) = pair else {
+            return Ok(());
+        };
+        bytes += (row.len() + value.len()) as u64;
+        let differs = match other.get(schema::KEY, &row)? {
+            Some(theirs) => theirs != value,
+            None => compacted < revision(&row) && (is_as_far || revision(&row) <= newest),
+        };
+        rows.extend(differs.then(|| row.to_vec()));
+        Ok(())
+    };
+    file.read_bucket(root, schema::KEY.as_bytes(), &mut compare)?;
+    // A smaller bucket may be stored in the root page, whose mismatch lists no rows.
+    if bytes <= u64::from(page_bytes) {
+        return Ok(None);
+    }
+    for corrupt in file.mismatches().iter().flat_map(|(_, rows)| rows) {
+        rows.remove(&corrupt[..]);
+    }
+    Ok(rows.pop_first())
 }
 
 /// Whether `old` has data that the database at `file` lacks, although that has applied the same entries. This also reads
