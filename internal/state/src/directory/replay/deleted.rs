@@ -10,7 +10,7 @@ use std::ops::Range;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use varve_backend::{Backend, Bucket, Direction, KeyRange};
-use varve_mvcc::{ReadView, Store};
+use varve_mvcc::{RangeOptions, Store};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
 use varve_proto::prost::Message as _;
@@ -90,7 +90,8 @@ pub fn deleted_keys<E: From<Error>>(
         log,
         prefix,
         indexes,
-        last_state: analysis.last_state.as_ref().map(Store::read),
+        last_state: analysis.last_state.clone(),
+        last_index: analysis.last_index,
         left_out: Cell::new(0),
     };
     table.fill(analysis)?;
@@ -106,10 +107,8 @@ pub fn deleted_keys<E: From<Error>>(
             && log.outline.reach(deleted.delete_index) >= analysis.last_index;
         // The state says nothing about an uncommitted deletion.
         let mut has_value = false;
-        if let Some(state) = &table.last_state
-            && deleted.delete_index <= analysis.last_index
-        {
-            let current = state.get(&deleted.key).map_err(Error::from)?;
+        if let Some(state) = table.state_after(deleted.delete_index) {
+            let current = state.read().get(&deleted.key).map_err(Error::from)?;
             deleted.exists = Some(current.is_some());
             has_value = current.is_some_and(|pair| pair.value == deleted.value);
         }
@@ -127,7 +126,8 @@ struct Table<'a> {
     log: &'a Log,
     prefix: &'a [u8],
     indexes: Range<u64>,
-    last_state: Option<ReadView>,
+    last_state: Option<Store>,
+    last_index: u64,
     left_out: Cell<u64>,
 }
 
@@ -183,10 +183,43 @@ impl Table<'_> {
         guard.end();
     }
 
-    /// Whether the key is known to have this value in the last state.
-    fn is_current(&self, put: &Deleted) -> Result<bool, Error> {
-        let pair = self.last_state.as_ref().map(|state| state.get(&put.key));
+    /// The last state, if it includes the entry at `index`.
+    fn state_after(&self, index: u64) -> Option<&Store> {
+        (self.last_state.as_ref()).filter(|_| index <= self.last_index)
+    }
+
+    /// The last state, if the entry at `index` is uncommitted and follows it.
+    fn state_before(&self, index: u64) -> Option<&Store> {
+        (self.last_state.as_ref()).filter(|_| index > self.last_index)
+    }
+
+    /// Whether the key is known to have this value in a state that includes the entry at `index`.
+    fn is_current(&self, put: &Deleted, index: u64) -> Result<bool, Error> {
+        let pair = self.state_after(index).map(|it| it.read().get(&put.key));
         Ok((pair.transpose()?.flatten()).is_some_and(|pair| pair.value == put.value))
+    }
+
+    /// Takes a key from the last state when an uncommitted entry first refers to it. Its put may be older than the WAL.
+    fn adopt(&self, key: &Bytes, index: u64) -> Result<(), Error> {
+        let state = self.state_before(index);
+        let Some(state) = state.filter(|_| key.starts_with(self.prefix)) else {
+            return Ok(());
+        };
+        let live = self.get(&row_key(key))?.unwrap_or_default();
+        if live.oldest_put <= self.last_index
+            && let Some(pair) = state.read().get(key)?
+        {
+            self.put(&Deleted {
+                put_index: live.put_index.filter(|_| live.value == pair.value),
+                key: pair.key,
+                value: pair.value,
+                lease: pair.lease,
+                stale_revision: pair.mod_revision - 1,
+                oldest_put: index,
+                ..Deleted::default()
+            });
+        }
+        Ok(())
     }
 
     fn delete(&self, mut live: Deleted, index: u64, is_certain: bool) -> Result<(), Error> {
@@ -210,7 +243,7 @@ impl Table<'_> {
     /// The deletion to list instead of `latest`, if that is unconfirmed and the key still has its value.
     fn earlier_loss(&self, latest: &Deleted) -> Result<Option<Deleted>, Error> {
         let is_proven = latest.is_confirmed && !latest.may_exist;
-        if is_proven || !self.is_current(latest)? {
+        if is_proven || !self.is_current(latest, latest.delete_index)? {
             return Ok(None);
         }
         let earlier = self.backend.view().get(DELETED, &row_key(&latest.key))?;
@@ -282,6 +315,11 @@ impl Table<'_> {
             return Ok(());
         };
         if let Some(lease) = revoked_lease(&asked.request).filter(|it| *it != ANY_LEASE) {
+            let state = self.state_before(index);
+            let known = state.and_then(|state| state.lessor().lease_info(lease, true));
+            for key in known.iter().flat_map(|lease| &lease.keys) {
+                self.adopt(key, index)?;
+            }
             self.revoke(lease, lease, index)?;
             return self.revoke(lease, ANY_LEASE, index);
         }
@@ -314,6 +352,7 @@ impl Table<'_> {
         if put.key.is_empty() || !put.key.starts_with(self.prefix) {
             return Ok(());
         }
+        self.adopt(&put.key, index)?;
         let (live, required) = (
             self.get(&row_key(&put.key))?,
             required_revision(guards, &put.key),
@@ -369,6 +408,16 @@ impl Table<'_> {
         is_certain: bool,
     ) -> Result<(), Error> {
         let (start, end) = (&delete.key, &delete.range_end);
+        if let Some(state) = self.state_before(index) {
+            let keys = RangeOptions {
+                end: end.clone(),
+                keys_only: true,
+                ..RangeOptions::key(start.clone())
+            };
+            for pair in state.read().range(&keys)?.pairs()? {
+                self.adopt(&pair.key, index)?;
+            }
+        }
         let range = match &end[..] {
             [] => KeyRange::single(row_key(start)),
             _ => KeyRange {
@@ -414,7 +463,7 @@ impl Table<'_> {
                 self.delete_if_present(live, index, false)?;
             } else if live.lease != lease && attached.oldest_put == live.oldest_put {
                 // If the guessed put failed, the key had this lease, and the value that was put with it.
-                let is_likelier = !live.is_probably_gone && !self.is_current(&live)?;
+                let is_likelier = !live.is_probably_gone && !self.is_current(&live, index)?;
                 self.delete_if_present(live, index, false)?;
                 if is_likelier && self.indexes.contains(&index) {
                     let listed = Deleted {

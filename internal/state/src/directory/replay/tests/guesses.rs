@@ -162,6 +162,29 @@ fn an_uncommitted_deletion_is_listed_as_unconfirmed() {
 }
 
 #[test]
+fn an_uncommitted_deletion_has_the_last_committed_value() {
+    let mut disk = Disk::new();
+    let requests = [put("k", "old"), delete_all(), put("k", "new"), delete_all()];
+    disk.save(&entries(1, 1, &requests), 3);
+    assert_eq!(deleted(&disk, None, 1).0, "k=new@4?");
+
+    // Only the database has the successful put.
+    for last in [delete_all(), revoke(7)] {
+        let failed = guarded("j", 99, Some("failed"));
+        let old = [grant(7), leased("j", "v", 7), leased("k", "v", 7)];
+        let all = entries(1, 1, &[&old[..], &[put("0", "x"), failed, last]].concat());
+        let mut disk = Disk::new();
+        disk.save(&all[3..], 4);
+        let database = disk.database(Role::Member, &all[..4]);
+        let found = deleted(&disk, Some(&database), 1).0;
+        assert!(
+            found.starts_with("j=") && found.ends_with(" k=v@6?"),
+            "{found}"
+        );
+    }
+}
+
+#[test]
 fn a_long_run_of_repetitions_is_not_taken_for_the_originals() {
     let keys = || (0..100).map(|n| format!("k{n}"));
     let creations: Vec<_> = keys().map(|key| guarded(&key, 0, Some("v"))).collect();
