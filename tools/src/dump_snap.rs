@@ -8,7 +8,7 @@ use std::{fs, io};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_state::directory::layout::{DB, DB_SIDECARS, LSM, MEMBER, RECEIVED_DB_SUFFIX};
+use varve_state::directory::layout::{DB, DB_SIDECARS, LSM, MEMBER, RECEIVED_DB_SUFFIX, SNAP, WAL};
 use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::Wal;
@@ -134,10 +134,14 @@ fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
         let name = path.to_string_lossy();
         name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX)
     });
-    if found.kind == Kind::DataDir {
-        let beside_member = entries(&found.path)?.into_iter();
-        others.extend(beside_member.filter(|path| !path.ends_with(MEMBER)));
-    }
+    // A directory of backups can also hold a copy of `member` or of `snap`.
+    let own: &[&str] = match found.kind {
+        Kind::DataDir => &[MEMBER],
+        Kind::MemberDir => &[SNAP, WAL],
+        _ => return Ok((snapshots, others)),
+    };
+    let beside = entries(&found.path)?.into_iter();
+    others.extend(beside.filter(|path| !own.iter().any(|name| path.ends_with(name))));
     Ok((snapshots, others))
 }
 

@@ -336,6 +336,12 @@ fn unchecked_backups_in_a_directory_are_reported() {
     let err = run(dir, CHECKS[2], "data").err;
     assert!(err.contains("data/beside.snap was not checked"), "{err}");
 
+    fs::create_dir(dir.join("copies")).unwrap();
+    fs::rename(dir.join("data/member/snap"), dir.join("copies/snap")).unwrap();
+    fs::write(dir.join("copies/beside.snap"), "").unwrap();
+    let err = run(dir, CHECKS[2], "copies").err;
+    assert!(err.contains("copies/beside.snap was not checked"), "{err}");
+
     let name = <std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(b"\xff.snap");
     fs::write(dir.join(name), "").unwrap();
     let Run { out, err, .. } = run(dir, CHECKS[2], ".");
