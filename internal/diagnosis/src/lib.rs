@@ -16,3 +16,5 @@ pub use rules::{
     Examined, Finding, Weight, diagnose, diagnose_with_space, lacks_quorum, name_of, replication,
     unassessed_disks,
 };
+#[doc(hidden)]
+pub use rules::{PROMOTE_STANDBY, Program, is_misdirected, verify_identity};

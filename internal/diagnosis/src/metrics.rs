@@ -76,6 +76,11 @@ impl Metrics {
         samples.map(|(_, value)| value).sum()
     }
 
+    /// Whether any metric's name starts with `prefix`.
+    pub(crate) fn has_prefix(&self, prefix: &str) -> bool {
+        self.0.keys().any(|name| name.starts_with(prefix))
+    }
+
     /// Every value that a label has.
     pub fn values_of(&self, name: &str, label: &str) -> BTreeSet<String> {
         let begin = format!("{label}=\"");

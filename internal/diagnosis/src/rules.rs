@@ -1,6 +1,7 @@
 //! What is wrong with a cluster, and what to do about it: for the console's first page and for `varvectl doctor`.
 mod alarms;
 mod comparisons;
+mod identity;
 mod learners;
 mod members;
 mod placement;
@@ -13,6 +14,8 @@ use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 use super::metrics::Metrics;
 use super::reports::Space;
 use super::units::{size_per_second, time};
+pub use identity::{Program, is_misdirected, verify_identity};
+pub use members::PROMOTE_STANDBY;
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]
@@ -150,6 +153,7 @@ pub fn diagnose_with_space(
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
     found.extend(members::diagnose(members, &cluster));
+    found.extend(identity::programs(members));
     found.extend(replication(members));
     found.extend(storage::diagnose(members, &cluster));
     found.sort_by_key(|finding| finding.weight);

@@ -29,6 +29,13 @@ pub struct ProcessMetrics {
 impl ProcessMetrics {
     /// Registers the metrics.
     pub fn new(r: &Registrar) -> Self {
+        r.gauges(
+            "varve_build_info",
+            "1 for Varve's own version.",
+            &["version"],
+        )
+        .with_label_values(&[env!("CARGO_PKG_VERSION")])
+        .set(1);
         Self {
             cpu_seconds: r
                 .float_counter("process_cpu_seconds_total", "CPU time spent, in seconds."),

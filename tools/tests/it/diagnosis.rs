@@ -16,29 +16,29 @@ const ESCAPED_USER: &str = r#""<b>e\x1b[2J\nv\u009bil""#;
 const HOSTILE_PREFIX: &str = "<i>\x1b[31m&%/";
 const ESCAPED_PREFIX: &str = r#""<i>\x1b[31m&%/""#;
 
-fn builder() -> ServerBuilder {
+pub(crate) fn builder() -> ServerBuilder {
     Server::builder().temporary().flag("bcrypt-cost", 4)
 }
 
-fn start(builder: ServerBuilder) -> Server {
+pub(crate) fn start(builder: ServerBuilder) -> Server {
     let server = builder.start().unwrap();
     server.wait_ready(Duration::from_mins(1)).unwrap();
     server
 }
 
-fn endpoint(server: &Server) -> String {
+pub(crate) fn endpoint(server: &Server) -> String {
     server.client_addr().unwrap().to_string()
 }
 
 /// varvectl with a set of global flags.
-struct Ctl(Vec<String>);
+pub(crate) struct Ctl(Vec<String>);
 
 impl Ctl {
-    fn at(endpoints: &str) -> Self {
+    pub(crate) fn at(endpoints: &str) -> Self {
         Self(vec![format!("--endpoints={endpoints}")])
     }
 
-    fn user(&self, name: &str) -> Self {
+    pub(crate) fn user(&self, name: &str) -> Self {
         Self([&self.0[..], &[format!("--user={name}:secret")]].concat())
     }
 
@@ -64,12 +64,12 @@ impl Ctl {
         }
     }
 
-    fn run(&self, args: &[&str]) -> Run {
+    pub(crate) fn run(&self, args: &[&str]) -> Run {
         self.run_with_input(args, b"")
     }
 
     #[track_caller]
-    fn good(&self, args: &[&str]) -> String {
+    pub(crate) fn good(&self, args: &[&str]) -> String {
         let run = self.run(args);
         assert_eq!(run.code, Some(0), "{args:?}: {run:?}");
         run.out
@@ -77,7 +77,7 @@ impl Ctl {
 
     /// The JSON output, whatever the exit code.
     #[track_caller]
-    fn json(&self, args: &[&str]) -> Value {
+    pub(crate) fn json(&self, args: &[&str]) -> Value {
         parse(&self.run(&[args, &["-w", "json"]].concat()))
     }
 
@@ -88,7 +88,7 @@ impl Ctl {
     }
 
     /// Adds `root`, and `user` with access to all keys.
-    fn enable_auth(&self, user: &str) {
+    pub(crate) fn enable_auth(&self, user: &str) {
         self.good(&["user", "add", "root:secret"]);
         self.good(&["user", "grant-role", "root", "root"]);
         self.good(&["role", "add", "app"]);

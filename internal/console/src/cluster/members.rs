@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use varve_client::{Client, Error};
-use varve_diagnosis::name_of;
+use varve_diagnosis::{is_misdirected, name_of, verify_identity};
 
 /// How long a member may take before its page is shown without it.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -28,6 +28,7 @@ impl Seen {
     pub(crate) fn role(&self) -> &'static str {
         match &self.status {
             Err(_) if self.member.client_urls.is_empty() => "never started",
+            Err(why) if is_misdirected(why) => "unknown",
             Err(_) => "unreachable",
             Ok(status) if status.leader == self.member.id => "leader",
             Ok(status) if status.is_learner => "learner",
@@ -45,7 +46,9 @@ pub(crate) async fn look(client: &Client) -> Result<Vec<Seen>, Error> {
     let (members, (here, took)) = Box::pin(asked).await;
     let here_id = here.as_ref().ok().and_then(|status| status.header.as_ref());
     let here_id = here_id.map_or(0, |header| header.member_id);
-    let looks = members?.members.into_iter().map(|member| {
+    let list = members?;
+    let cluster_id = list.header.map_or(0, |header| header.cluster_id);
+    let looks = list.members.into_iter().map(|member| {
         let here = (member.id == here_id).then(|| here.clone());
         async move {
             let is_here = here.is_some();
@@ -53,6 +56,7 @@ pub(crate) async fn look(client: &Client) -> Result<Vec<Seen>, Error> {
                 Some(status) => (status, took),
                 None => elsewhere(client, &member).await,
             };
+            let status = status.and_then(|status| verify_identity(&member, cluster_id, status));
             Seen {
                 member,
                 is_here,

@@ -1,19 +1,27 @@
 //! Who answers, who leads, and who keeps up.
 use std::collections::BTreeMap;
 
+use super::identity::{is_misdirected, misdirected};
 use super::{Cluster, Examined, Finding};
 use crate::units::number;
 
 /// Entries that a healthy member may be behind.
 pub(super) const LAG: u64 = 5_000;
 
+/// The advice for a learner whose voters do not respond.
+#[doc(hidden)]
+pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a learner survives, follow \"Promote the standby\" in the guide, which uses varveutl promote.";
+
 /// Findings about quorum and leadership.
 pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
     let mut reachable = members.iter().filter(|it| !is_unreachable(it)).peekable();
     if reachable.peek().is_some() && reachable.all(|it| it.member.is_learner) {
-        let finding = Finding::bad("Only learners are reachable", "The voters may be down, or may still be serving behind a partition.")
-            .step("Check the voters from their own site.")
-            .step("If they are permanently lost, use varveutl promote. --force-new-cluster is not safe on a learner.");
+        let finding = Finding::bad(
+            "Only learners are reachable",
+            "The voters may be down, or may still be serving behind a partition.",
+        )
+        .step("Check the voters from their own site.")
+        .step(PROMOTE_STANDBY);
         return vec![finding];
     }
     let mut found = majority(members);
@@ -60,7 +68,12 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
 }
 
 fn is_unreachable(member: &Examined<'_>) -> bool {
-    member.status.is_err() && !is_untrusted(member) && !rejects_credentials(member)
+    member.status.is_err() && !is_unchecked(member)
+}
+
+/// Whether the request failed for a reason that says nothing about the member's health.
+fn is_unchecked(member: &Examined<'_>) -> bool {
+    is_untrusted(member) || rejects_credentials(member) || member.status.is_err_and(is_misdirected)
 }
 
 /// Whether nobody could ask it, which says nothing about the member.
@@ -94,6 +107,9 @@ fn plain(why: &str) -> &str {
 fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
     let why = member.status.err()?;
+    if is_misdirected(why) {
+        return misdirected(member);
+    }
     if is_untrusted(member) {
         let found = Finding::note(
             format!("Member {name} could not be checked"),
@@ -148,22 +164,20 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
 fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
     let (count, silent, spare) = count_voters(members);
     let mut found = Vec::new();
+    let is_incomplete = members
+        .iter()
+        .any(|it| !it.member.is_learner && is_unchecked(it));
     match (silent, spare) {
         _ if count == 0 => {}
+        (silent, spare) if silent > spare => found.push(quorum_lost(members, silent, count)),
+        // An unchecked voter may be down too.
+        _ if is_incomplete => {}
         (0, 0) => found.push(Finding::good(format!(
             "Voting members reachable: {count} of {count}; tolerating a failure requires 3"
         ))),
         (0, _) => found.push(Finding::good(format!(
             "Voting members reachable: {count} of {count}; failure tolerance: {spare}"
         ))),
-        (silent, spare) if silent > spare => found.push(
-            Finding::bad(
-                format!("Quorum lost: {silent} of {count} voting members unreachable"),
-                "The cluster cannot accept writes.",
-            )
-            .step("Restart the failed members with their data directories.")
-            .step("If they are permanently lost, restart one surviving member with --force-new-cluster, or restore a snapshot."),
-        ),
         // Without a leader, the cluster is not available.
         _ if lacks_quorum(members) || leader(members).is_some_and(|it| it.is_bad()) => {}
         (silent, spare) if silent == spare => found.push(Finding::note(
@@ -183,6 +197,21 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
         found.push(Finding::note(what, "").step("Use an odd number of voting members."));
     }
     found
+}
+
+fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding {
+    let finding = Finding::bad(
+        format!("Quorum lost: {silent} of {count} voting members unreachable"),
+        "The cluster cannot accept writes.",
+    )
+    .step("Restart the failed members with their data directories.");
+    if members.iter().any(|it| it.member.is_learner) {
+        finding
+            .step("If they are permanently lost but a voter survives, follow \"Recovering from quorum loss\" in the guide on that voter, never on a learner.")
+            .step(PROMOTE_STANDBY)
+    } else {
+        finding.step("If they are permanently lost, restart one surviving member with --force-new-cluster, or restore a snapshot.")
+    }
 }
 
 fn leader(members: &[Examined<'_>]) -> Option<Finding> {

@@ -1,4 +1,4 @@
-use varve_proto::etcdserverpb::AlarmType;
+use varve_proto::etcdserverpb::{AlarmType, ResponseHeader};
 
 use super::*;
 use crate::reports::PrefixSpace;
@@ -299,4 +299,59 @@ fn disk_latency_is_reported_as_a_bucket_range() {
         assert!(finding.what.contains(range), "{}", finding.what);
         assert_eq!(finding.weight, weight);
     }
+}
+
+#[test]
+fn a_standby_is_promoted_and_never_forced() {
+    for failed in [&[0][..], &[0, 1], &[0, 1, 2]] {
+        let mut answers = three();
+        answers[2].member.is_learner = true;
+        for at in failed {
+            answers[*at].status = Err(REFUSED);
+        }
+        let steps = found(&answers, &[])[0].steps.join(" ");
+        assert!(steps.contains("Promote the standby"), "{steps}");
+        assert!(!steps.contains("--force-new-cluster"), "{steps}");
+    }
+}
+
+#[test]
+fn another_servers_status_is_neither_health_nor_an_outage() {
+    let answers = three();
+    let verify = |cluster_id, member_id| {
+        let mut status = StatusResponse::default();
+        let header = status.header.insert(ResponseHeader::default());
+        (header.cluster_id, header.member_id) = (cluster_id, member_id);
+        verify_identity(&answers[1].member, 7, status)
+    };
+    assert!(verify(7, 2).is_ok());
+    for (outcome, weight) in [(verify(7, 1), Weight::Note), (verify(8, 2), Weight::Bad)] {
+        let (error, mut members) = (outcome.unwrap_err(), examine(&answers));
+        (members[1].status, members[2].status) = (Err(&error), Err(&error));
+        let found = diagnose(&members, None);
+        assert_eq!(found[0].what, "Member m2 could not be checked");
+        assert_eq!(found[0].weight, weight);
+        assert!(!found.iter().any(|it| it.what.contains("reachable")));
+    }
+}
+
+#[test]
+fn each_members_program_is_named() {
+    let etcd = "etcd_server_version{server_version=\"3.6.17\"} 1\n";
+    let mut answers = three();
+    let own = [
+        "",
+        "varve_build_info{version=\"0.3.0\"} 1",
+        "varve_client_in_flight_bytes 0",
+    ];
+    for (answer, own) in answers.iter_mut().zip(own) {
+        answer.metrics = Some(Metrics::parse(&format!("{etcd}{own}")));
+    }
+    let expected = [
+        "Varve 0.2 or earlier (as etcd 3.6.17) runs on: m3",
+        "Varve 0.3.0 (as etcd 3.6.17) runs on: m2",
+        "etcd 3.6.17 runs on: m1",
+    ];
+    assert_eq!(texts(&identity::programs(&examine(&answers))), expected);
+    assert_eq!(identity::programs(&examine(&three())), []);
 }

@@ -1,8 +1,10 @@
 //! `doctor`: what is wrong with a cluster, and what to do about it.
 mod certificates;
 mod clocks;
+mod clusters;
 mod integrity;
 mod membership;
+mod merge;
 mod passwords;
 mod report;
 mod revisions;
@@ -11,15 +13,17 @@ mod space;
 use clap::Args;
 use futures_util::future::join_all;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, Member};
+use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
 use varve_diagnosis::{
-    Examined, Finding, Metrics, diagnose_with_space, lacks_quorum, unassessed_disks,
+    Examined, Finding, Metrics, PROMOTE_STANDBY, diagnose_with_space, lacks_quorum,
+    unassessed_disks,
 };
 
 use super::survey;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
+use clusters::Servers;
 use report::Report;
 
 /// Checks cluster health and suggests fixes.
@@ -40,23 +44,36 @@ impl Doctor {
         let client = context.client()?;
         let http = Http::new(&context.global)?;
         let anonymous = context.anonymous_client()?;
-        let (client, members) = match survey::members(&client).await {
-            Ok(members) => (client, members),
-            Err(failure)
-                if failure
-                    .message
-                    .as_deref()
-                    .is_some_and(|text| text.contains("authentication failed")) =>
-            {
-                match log_in_elsewhere(&client, &anonymous).await {
-                    Some(found) => found,
-                    None if self.users == 0 => return Err(failure),
-                    None => return report_without_login(context, &anonymous, failure).await,
+        let look = async {
+            let (client, list) = match survey::members(&client).await {
+                Ok(list) => (client.clone(), list),
+                Err(failure) if is_login_failure(&failure) => {
+                    log_in_elsewhere(&client, &anonymous).await.ok_or(failure)?
                 }
-            }
-            Err(failure) => return report_without_members(context, &http, failure).await,
+                Err(failure) => return Err(failure),
+            };
+            let seen = survey::look(context, &client, &http, &list).await;
+            Ok((client, seen))
         };
-        let seen = survey::look(context, &client, &http, &members).await;
+        let (servers, looked) =
+            futures_util::join!(Box::pin(Servers::query(context, &http)), Box::pin(look));
+        let servers = servers?;
+        let mut findings = servers.split();
+        if servers.are_ambiguous() || looked.is_err() && !findings.is_empty() {
+            findings.push(Finding::note(
+                "The other checks were skipped",
+                "They apply to one cluster at a time.",
+            ));
+            return Report::new(findings, &[]).print(context.form.format);
+        }
+        let (client, seen) = match looked {
+            Ok(found) => found,
+            Err(failure) if !is_login_failure(&failure) => {
+                return report_without_members(context, &http, failure).await;
+            }
+            Err(failure) if self.users == 0 => return Err(failure),
+            Err(failure) => return report_without_login(context, &anonymous, failure).await,
+        };
         let examined = seen.iter().map(|seen| Examined {
             member: &seen.member,
             status: seen.status.as_ref().map_err(String::as_str),
@@ -69,9 +86,13 @@ impl Doctor {
             0 => (None, Vec::new()),
             keys => space::check(context, &client, &http, &seen, keys).await,
         };
-        let mut report = Report {
-            findings: diagnose_with_space(&examined, alarms.as_deref().ok(), space.as_ref()),
-        };
+        findings.extend(diagnose_with_space(
+            &examined,
+            alarms.as_deref().ok(),
+            space.as_ref(),
+        ));
+        findings.extend(servers.unchecked(&seen));
+        let mut report = Report::new(findings, &examined);
         match alarms {
             Ok(_) => {}
             Err(why) if has_quorum => report.add(
@@ -113,11 +134,27 @@ impl Doctor {
     }
 }
 
+fn mentions(failure: &Failure, text: &str) -> bool {
+    failure.message.as_ref().is_some_and(|it| it.contains(text))
+}
+
+fn is_login_failure(failure: &Failure) -> bool {
+    mentions(failure, "authentication failed")
+}
+
 /// Finds a member that accepts the credentials, because passwords can differ between members.
-async fn log_in_elsewhere(client: &Client, anonymous: &Client) -> Option<(Client, Vec<Member>)> {
+async fn log_in_elsewhere(
+    client: &Client,
+    anonymous: &Client,
+) -> Option<(Client, MemberListResponse)> {
     let listed = survey::members(anonymous).await.unwrap_or_default();
     let mut urls = client.endpoints();
-    urls.extend(listed.into_iter().flat_map(|member| member.client_urls));
+    urls.extend(
+        listed
+            .members
+            .into_iter()
+            .flat_map(|member| member.client_urls),
+    );
     urls.sort();
     urls.dedup();
     for url in urls {
@@ -144,7 +181,7 @@ async fn report_without_login(
         "The other checks were skipped",
         format!("Failed to log in: {}.", failure.message.unwrap_or_default()),
     ));
-    Report { findings }.print(context.form.format)
+    Report::new(findings, &[]).print(context.form.format)
 }
 
 async fn alarms(client: &Client, members: &[Examined<'_>]) -> Result<Vec<AlarmMember>, String> {
@@ -163,29 +200,25 @@ async fn report_without_members(
     http: &Http,
     failure: Failure,
 ) -> Result<(), Failure> {
-    if failure
-        .message
-        .as_deref()
-        .is_some_and(|text| text.contains("rpc not supported for learner"))
-    {
+    if mentions(&failure, "rpc not supported for learner") {
         let finding = Finding::bad(
             "The endpoint is a learner that does not serve the member list",
             "No checks were run.",
         )
-        .step("Add a voter to --endpoints. The report then covers the learners too.");
-        return Report {
-            findings: vec![finding],
-        }
-        .print(context.form.format);
+        .step("Add a voter to --endpoints. The report then covers the learners too.")
+        .step(PROMOTE_STANDBY);
+        return Report::new(vec![finding], &[]).print(context.form.format);
     }
     let endpoints = context.global.endpoints.iter();
     let replies = join_all(endpoints.map(|endpoint| http.get(endpoint, "/metrics"))).await;
     let mut report = Report::default();
-    let (mut gauges, mut has_voter) = (Vec::new(), false);
+    let (mut gauges, mut has_voter, mut has_learner) = (Vec::new(), false, false);
     for (endpoint, reply) in context.global.endpoints.iter().zip(replies) {
         match reply.map(|reply| Metrics::parse(&reply.body)) {
             Ok(metrics) => {
-                has_voter |= metrics.sum("etcd_server_is_learner") < Some(1.0);
+                let is_learner = metrics.sum("etcd_server_is_learner") >= Some(1.0);
+                has_learner |= is_learner;
+                has_voter |= !is_learner;
                 gauges.extend(metrics.sum("etcd_server_has_leader"));
                 if let Some(index) = metrics.sum("etcd_server_proposals_committed_total") {
                     report.good(format!(
@@ -203,23 +236,27 @@ async fn report_without_members(
         }
     }
     let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
-    let summary = if !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0) {
-        if has_voter {
-            "The cluster has no leader"
-        } else {
+    let lacks_leader = !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0);
+    let has_only_learners = has_learner && !has_voter;
+    let summary = match (lacks_leader, has_only_learners) {
+        (true, true) => {
             "Only learners responded, and they have no leader; the voters may still be serving"
         }
-    } else if has_timed_out {
-        "The cluster did not respond in time"
-    } else {
-        return Err(failure);
+        (true, false) => "The cluster has no leader",
+        _ if has_timed_out => "The cluster did not respond in time",
+        _ => return Err(failure),
     };
-    let outage = Finding::bad(
+    let mut outage = Finding::bad(
         summary,
         "Without a leader, writes, linearizable reads and password logins fail.",
     )
-    .step("Make sure a quorum of members is running and can connect through their peer URLs.")
-    .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide.");
+    .step("Make sure a quorum of members is running and can connect through their peer URLs.");
+    if !has_only_learners {
+        outage = outage.step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter.");
+    }
+    if has_learner || !has_voter {
+        outage = outage.step(PROMOTE_STANDBY);
+    }
     report.findings.insert(0, outage);
     report.add(
         Finding::note(

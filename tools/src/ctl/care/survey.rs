@@ -4,9 +4,9 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{
-    Member, MemberListRequest, RangeRequest, StatusRequest, StatusResponse,
+    Member, MemberListRequest, MemberListResponse, RangeRequest, StatusRequest, StatusResponse,
 };
-use varve_diagnosis::{Metrics, name_of};
+use varve_diagnosis::{Metrics, is_misdirected, name_of, verify_identity};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Failure, words};
@@ -28,15 +28,20 @@ impl Seen {
     pub(super) fn name(&self) -> String {
         name_of(&self.member)
     }
+
+    /// Whether another server responds at the member's client URL.
+    pub(super) fn is_misdirected(&self) -> bool {
+        self.status.as_ref().is_err_and(|why| is_misdirected(why))
+    }
 }
 
 /// Asks the cluster who belongs to it. One server that answers is enough.
-pub(super) async fn members(client: &Client) -> Result<Vec<Member>, Failure> {
+pub(super) async fn members(client: &Client) -> Result<MemberListResponse, Failure> {
     let request = MemberListRequest {
         linearizable: false,
     };
     let answer = client.member_list(request).await;
-    Ok(checked(client, answer)?.members)
+    checked(client, answer)
 }
 
 /// Looks at every member.
@@ -44,13 +49,20 @@ pub(super) async fn look(
     context: &Context,
     client: &Client,
     http: &Http,
-    members: &[Member],
+    list: &MemberListResponse,
 ) -> Vec<Seen> {
     let timeout = context.global.command_timeout.min(Duration::from_secs(2));
-    let looks = members.iter().map(|member| async move {
+    let cluster_id = list.header.map_or(0, |header| header.cluster_id);
+    let looks = list.members.iter().map(|member| async move {
         let endpoint = member.client_urls.first().cloned().unwrap_or_default();
         let (status, reply) =
             futures_util::join!(status(client, &endpoint, timeout), http.metrics(&endpoint));
+        let status = status
+            .and_then(|(status, took)| Ok((verify_identity(member, cluster_id, status)?, took)));
+        let reply = match &status {
+            Err(why) if is_misdirected(why) => Err(why.clone()),
+            _ => reply,
+        };
         let metrics = reply.as_ref().map(|reply| Metrics::parse(&reply.body));
         let (status, answers_in) = match status {
             Ok((status, took)) => (Ok(status), Some(took)),

@@ -48,7 +48,7 @@ impl View {
 }
 
 async fn list(client: &Client) -> Option<List> {
-    let members = survey::members(client).await.ok()?;
+    let members = survey::members(client).await.ok()?.members;
     let entries = members.into_iter().map(|mut member| {
         let role = if member.is_learner {
             "learner"

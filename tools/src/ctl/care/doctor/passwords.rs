@@ -41,7 +41,7 @@ pub(super) async fn check(
         );
         users.truncate(limit);
     }
-    let checks = seen.iter().map(|seen| {
+    let checks = seen.iter().filter(|it| !it.is_misdirected()).map(|seen| {
         let url = seen.member.client_urls.first().map_or("", String::as_str);
         check_member(anonymous, seen.name(), url, &users)
     });

@@ -1,20 +1,42 @@
 //! Findings, the good ones, too: who reads them wants to know what was looked at.
 use std::io::IsTerminal as _;
 
-use serde_json::json;
-use varve_diagnosis::{Finding, Weight};
+use serde_json::{Value, json};
+use varve_diagnosis::{Examined, Finding, Program, Weight};
 
+use super::merge::merge;
 use crate::console::terminal_shows_colours;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::text::line;
 use crate::ctl::output::{Format, say, say_json};
+use crate::id::Id;
 
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
+    /// Each member and its program, for the JSON output.
+    members: Vec<Value>,
 }
 
 impl Report {
+    pub(super) fn new(findings: Vec<Finding>, members: &[Examined<'_>]) -> Self {
+        let members = members.iter().map(|examined| {
+            let program = Program::of(examined);
+            let reported = examined.status.ok().map(|status| &status.version);
+            json!({
+                "name": examined.member.name,
+                "id": Id(examined.member.id),
+                "program": program.as_ref().map(|it| it.name.to_lowercase()),
+                "version": program.as_ref().map(|it| &it.version),
+                "etcd_version": reported.or(program.as_ref().map(|it| &it.etcd_version)),
+            })
+        });
+        Self {
+            findings,
+            members: members.collect(),
+        }
+    }
+
     pub(super) fn add(&mut self, finding: Finding) {
         self.findings.push(finding);
     }
@@ -53,13 +75,14 @@ impl Report {
                 "steps": finding.steps,
             })
         });
-        say_json(&json!({"healthy": is_healthy, "findings": findings.collect::<Vec<_>>()}))
+        let findings: Vec<_> = findings.collect();
+        say_json(&json!({"healthy": is_healthy, "findings": findings, "members": self.members}))
     }
 
     fn print_text(&self) -> Result<(), Failure> {
         let colours = std::io::stdout().is_terminal() && terminal_shows_colours();
-        for finding in &self.findings {
-            let (word, colour) = match finding.weight {
+        for group in merge(&self.findings) {
+            let (word, colour) = match group.first.weight {
                 Weight::Good => ("ok", "32"),
                 Weight::Note => ("note", "33"),
                 Weight::Bad => ("BAD", "31"),
@@ -70,11 +93,13 @@ impl Report {
             } else {
                 word
             };
-            say(format_args!("{word}  {}", line(&finding.what)))?;
-            if !finding.why.is_empty() {
-                say(format_args!("      {}", line(&finding.why)))?;
+            for summary in group.summaries() {
+                say(format_args!("{word}  {}", line(&summary)))?;
             }
-            for step in &finding.steps {
+            for detail in group.details.iter().filter(|it| !it.is_empty()) {
+                say(format_args!("      {}", line(detail)))?;
+            }
+            for step in &group.first.steps {
                 say(format_args!("      -> {}", line(step)))?;
             }
         }

@@ -1,0 +1,104 @@
+//! Whether a status response came from the expected member, and which program that member runs.
+use std::collections::BTreeMap;
+
+use varve_proto::etcdserverpb::{Member, StatusResponse};
+
+use super::{Examined, Finding};
+
+const MISDIRECTED: &str = "its client URL leads to ";
+const OTHER_CLUSTER: &str = "a different cluster";
+
+/// Rejects a status that another server sent from the member's client URL. `cluster_id` is the member list's.
+#[doc(hidden)]
+pub fn verify_identity(
+    member: &Member,
+    cluster_id: u64,
+    status: StatusResponse,
+) -> Result<StatusResponse, String> {
+    // A gRPC proxy lists itself without an ID.
+    match status.header.as_ref().filter(|_| member.id != 0) {
+        Some(header) if cluster_id != 0 && header.cluster_id != cluster_id => Err(format!(
+            "{MISDIRECTED}{OTHER_CLUSTER}, with the cluster ID {:x}",
+            header.cluster_id
+        )),
+        Some(header) if header.member_id != member.id => {
+            Err(format!("{MISDIRECTED}member {:x}", header.member_id))
+        }
+        _ => Ok(status),
+    }
+}
+
+/// Whether this is an error of [`verify_identity`]. The member's own state is then unknown.
+#[doc(hidden)]
+pub fn is_misdirected(error: &str) -> bool {
+    error.starts_with(MISDIRECTED)
+}
+
+pub(super) fn misdirected(member: &Examined<'_>) -> Option<Finding> {
+    let target = member.status.err()?.strip_prefix(MISDIRECTED)?;
+    let what = format!("Member {} could not be checked", member.name());
+    let why = format!("Its client URL leads to {target}.");
+    Some(if target.starts_with(OTHER_CLUSTER) {
+        Finding::bad(what, why).step("Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused.")
+    } else {
+        Finding::note(what, why).step("Give each member its own --advertise-client-urls.")
+    })
+}
+
+/// The program that a member runs.
+#[doc(hidden)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub struct Program {
+    /// `Varve` or `etcd`.
+    pub name: &'static str,
+    /// The program's own version. Varve 0.2 and earlier do not report it.
+    pub version: Option<String>,
+    /// The etcd version that the member reports to clients.
+    pub etcd_version: String,
+}
+
+impl Program {
+    /// Returns `None` if the member's metrics are unavailable, because its status is the same for both programs.
+    pub fn of(member: &Examined<'_>) -> Option<Self> {
+        let metrics = member.metrics?;
+        let label = |metric, label| metrics.values_of(metric, label).pop_first();
+        let etcd_version = label("etcd_server_version", "server_version")?;
+        let (name, version) = if metrics.has_prefix("varve_") {
+            ("Varve", label("varve_build_info", "version"))
+        } else {
+            ("etcd", Some(etcd_version.clone()))
+        };
+        Some(Self {
+            name,
+            version,
+            etcd_version,
+        })
+    }
+
+    fn describe(&self) -> String {
+        let version = self.version.as_deref().unwrap_or("0.2 or earlier");
+        match self.name {
+            "etcd" => format!("etcd {version}"),
+            name => format!("{name} {version} (as etcd {})", self.etcd_version),
+        }
+    }
+}
+
+/// One finding for each program, with the members that run it.
+pub(super) fn programs(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut programs: BTreeMap<Program, Vec<String>> = BTreeMap::new();
+    for member in members {
+        if let Some(program) = Program::of(member) {
+            programs.entry(program).or_default().push(member.name());
+        }
+    }
+    let findings = programs.iter().map(|(program, names)| {
+        Finding::good(format!(
+            "{} runs on: {}",
+            program.describe(),
+            names.join(", ")
+        ))
+    });
+    findings.collect()
+}

@@ -1,0 +1,392 @@
+//! Whether the endpoints, and the client URLs that their members advertise, all lead to one cluster.
+//!
+//! Equal IDs prove nothing: `--force-new-cluster`, a copied directory and a restore with the same token all keep the
+//! cluster ID. A [`Conflict`] is an observation that one cluster cannot produce.
+use std::collections::HashSet;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest};
+use varve_client::{Client, Code, Endpoint, Error};
+use varve_diagnosis::{Finding, Metrics, name_of};
+
+use crate::ctl::care::survey::Seen;
+use crate::ctl::context::Context;
+use crate::ctl::failure::{Failure, words};
+use crate::ctl::http::Http;
+
+/// The pause before servers that contradict each other are queried again.
+const RECHECK_AFTER: Duration = Duration::from_millis(500);
+
+/// What a server reports about itself. It changes only with a restart or an election.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Identity {
+    cluster_id: u64,
+    member_id: u64,
+    leader: u64,
+    term: u64,
+    /// From its own entry in its own member list.
+    client_urls: Option<Vec<String>>,
+    process_start: Option<String>,
+}
+
+impl Identity {
+    fn has_other_leader(&self, other: &Self) -> bool {
+        self.leader != 0 && other.leader != 0 && self.leader != other.leader
+    }
+
+    /// Whether one process cannot report both at the same time.
+    fn is_other_process(&self, other: &Self) -> bool {
+        fn differ<T: PartialEq>(a: Option<&T>, b: Option<&T>) -> bool {
+            a.zip(b).is_some_and(|(a, b)| a != b)
+        }
+        self.has_other_leader(other)
+            || self.term != other.term
+            || differ(self.client_urls.as_ref(), other.client_urls.as_ref())
+            || differ(self.process_start.as_ref(), other.process_start.as_ref())
+    }
+}
+
+/// The server at one URL.
+#[derive(Clone, Debug, Default)]
+struct View {
+    url: String,
+    /// Whether the URL is in `--endpoints`.
+    is_given: bool,
+    identity: Identity,
+    revision: i64,
+    members: Vec<Member>,
+    /// The revision at a second query, if that returned the same identity.
+    later_revision: Option<i64>,
+    /// Whether it served a linearizable read between the two queries.
+    has_quorum: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Conflict {
+    ClusterIds,
+    TwoLeaders,
+    DuplicateMember,
+}
+
+impl Conflict {
+    /// The conflict that the first query suggests. An election, a restart or a write can explain all but the first kind.
+    fn suspected(a: &View, b: &View) -> Option<Self> {
+        let (ours, theirs) = (&a.identity, &b.identity);
+        if ours.cluster_id != theirs.cluster_id {
+            Some(Self::ClusterIds)
+        } else if ours.member_id == theirs.member_id {
+            (ours.is_other_process(theirs) || a.revision != b.revision)
+                .then_some(Self::DuplicateMember)
+        } else {
+            ours.has_other_leader(theirs).then_some(Self::TwoLeaders)
+        }
+    }
+
+    fn proven(a: &View, b: &View) -> Option<Self> {
+        let later = a.later_revision.zip(b.later_revision);
+        Self::suspected(a, b).filter(|conflict| match conflict {
+            Self::ClusterIds => true,
+            // A deposed leader cannot confirm a read that begins after its successor's election.
+            Self::TwoLeaders => later.is_some() && a.has_quorum && b.has_quorum,
+            // One member's revision never decreases.
+            Self::DuplicateMember => later.is_some_and(|(later_a, later_b)| {
+                a.identity.is_other_process(&b.identity)
+                    || later_a < b.revision
+                    || later_b < a.revision
+            }),
+        })
+    }
+
+    fn explain(self, a: &str, b: &str) -> String {
+        const CAUSE: &str = "The cluster ID is the same, as after --force-new-cluster, a restore or a copy of a data directory.";
+        match self {
+            Self::ClusterIds => format!("{a} and {b} have different cluster IDs."),
+            Self::TwoLeaders => {
+                format!("{a} and {b} each have a quorum, under different leaders. {CAUSE}")
+            }
+            Self::DuplicateMember => {
+                format!("{a} and {b} are separate servers with one member ID. {CAUSE}")
+            }
+        }
+    }
+}
+
+/// A given endpoint that did not return its status.
+#[derive(Debug)]
+struct Unidentified {
+    url: String,
+    error: String,
+    /// From its metrics, which need no credentials.
+    member_id: Option<u64>,
+}
+
+/// The servers behind all known URLs.
+#[derive(Debug, Default)]
+pub(super) struct Servers {
+    views: Vec<View>,
+    unidentified: Vec<Unidentified>,
+}
+
+impl Servers {
+    pub(super) async fn query(context: &Context, http: &Http) -> Result<Self, Failure> {
+        let given = &context.global.endpoints;
+        let (mut servers, mut known) = (Self::default(), HashSet::new());
+        let mut is_new = |url: &&String| known.insert(address(url));
+        let mut probes = Vec::new();
+        for url in given.iter().filter(&mut is_new) {
+            probes.push(Probe::new(context, http, url, true)?);
+        }
+        let mut probes = servers.add(probes).await;
+
+        // Credentials must not follow a plaintext URL if the user chose TLS.
+        let uses_tls = context.global.tls()?.is_some() || given.iter().any(|url| is_tls(url));
+        let members = servers.views.iter().flat_map(|view| &view.members);
+        let advertised = members
+            .filter_map(|member| member.client_urls.first())
+            .filter(|url| is_tls(url) || !uses_tls)
+            .filter(is_new)
+            .filter_map(|url| Probe::new(context, http, url, false).ok());
+        let advertised = advertised.collect();
+        probes.extend(servers.add(advertised).await);
+
+        let needs_recheck = servers
+            .pairs()
+            .any(|(a, b)| Conflict::suspected(a, b).is_some() && Conflict::proven(a, b).is_none());
+        if needs_recheck {
+            tokio::time::sleep(RECHECK_AFTER).await;
+            let pairs = probes.iter().zip(&mut servers.views);
+            join_all(pairs.map(|(probe, view)| probe.recheck(view))).await;
+        }
+        Ok(servers)
+    }
+
+    /// Runs the probes, and returns one for each view that was added.
+    async fn add<'a>(&mut self, mut probes: Vec<Probe<'a>>) -> Vec<Probe<'a>> {
+        let mut outcomes = join_all(probes.iter().map(Probe::view)).await.into_iter();
+        probes.retain(|probe| match outcomes.next() {
+            Some(Ok(view)) => {
+                self.views.push(view);
+                true
+            }
+            outcome => {
+                let failure = outcome.and_then(Result::err);
+                self.unidentified.extend(failure.filter(|_| probe.is_given));
+                false
+            }
+        });
+        probes
+    }
+
+    fn pairs(&self) -> impl Iterator<Item = (&View, &View)> {
+        let views = self.views.iter().enumerate();
+        views.flat_map(|(at, a)| self.views[at + 1..].iter().map(move |b| (a, b)))
+    }
+
+    fn conflicts(&self) -> impl Iterator<Item = (Conflict, &View, &View)> {
+        self.pairs()
+            .filter_map(|(a, b)| Some((Conflict::proven(a, b)?, a, b)))
+    }
+
+    /// Whether the other checks could mix up two clusters. They exclude an advertised URL with another cluster ID.
+    pub(super) fn are_ambiguous(&self) -> bool {
+        self.conflicts()
+            .any(|(conflict, a, b)| conflict != Conflict::ClusterIds || a.is_given && b.is_given)
+    }
+
+    /// Reports a second cluster, with the state of each server. Empty if there is none.
+    pub(super) fn split(&self) -> Vec<Finding> {
+        let Some((conflict, a, b)) = self.conflicts().min_by_key(|(conflict, ..)| *conflict) else {
+            return Vec::new();
+        };
+        let finding = Finding::bad(
+            "The endpoints or their members' URLs lead to different clusters",
+            conflict.explain(&a.url, &b.url),
+        )
+        .step("If clients use both, their writes diverge and cannot be merged. Decide which cluster is authoritative, then stop the other or cut off its clients.")
+        .step("Keep the other cluster's data directories. `etcd-dump-db diff` shows the writes that only it has.");
+        let states = self.views.iter().map(View::describe);
+        std::iter::once(finding).chain(states).collect()
+    }
+
+    /// Reports the given endpoints that the checks of the listed members do not cover.
+    pub(super) fn unchecked(&self, seen: &[Seen]) -> Vec<Finding> {
+        // A gRPC proxy lists itself, without an ID, instead of the members.
+        let is_listed = |id| seen.iter().any(|it| [0, id].contains(&it.member.id));
+        let unlisted = |url: &str, id: u64| {
+            Finding::bad(
+                format!("Endpoint {url} is member {id:x}, which is not in the member list"),
+                "It was just added, was removed, was left out by a restore or --force-new-cluster, or belongs to another cluster.",
+            )
+            .step("If this persists, remove the endpoint from all clients.")
+        };
+        let views = self.views.iter();
+        let mut findings: Vec<_> = views
+            .filter(|view| view.is_given && !is_listed(view.identity.member_id))
+            .map(|view| unlisted(&view.url, view.identity.member_id))
+            .collect();
+        for endpoint in &self.unidentified {
+            let url = &endpoint.url;
+            let is_reported = seen.iter().any(|it| {
+                let mut urls = it.member.client_urls.iter();
+                it.status.is_err() && urls.any(|own| address(own) == address(url))
+            });
+            match endpoint.member_id {
+                Some(id) if !is_listed(id) => findings.push(unlisted(url, id)),
+                _ if is_reported => {}
+                _ => findings.push(Finding::note(
+                    format!("Endpoint {url} could not be identified"),
+                    format!("Failed to get its status: {}.", endpoint.error),
+                )),
+            }
+        }
+        findings
+    }
+}
+
+impl View {
+    fn describe(&self) -> Finding {
+        let Identity {
+            cluster_id,
+            member_id,
+            leader,
+            term,
+            ..
+        } = self.identity;
+        let name = |id| {
+            let member = self.members.iter().find(|member| member.id == id);
+            member.map_or_else(|| format!("{id:x}"), name_of)
+        };
+        let leader = match leader {
+            0 => "no leader".to_owned(),
+            id => format!("leader {}", name(id)),
+        };
+        let what = format!(
+            "{} is member {} of cluster {cluster_id:x}: {leader}, term {term}, revision {}",
+            self.url,
+            name(member_id),
+            self.revision
+        );
+        Finding::note(what, "")
+    }
+}
+
+/// The connections to one URL.
+struct Probe<'a> {
+    url: String,
+    is_given: bool,
+    anonymous: Client,
+    /// Has a separate token, because one cluster's token is not valid in another.
+    client: Client,
+    http: &'a Http,
+}
+
+impl<'a> Probe<'a> {
+    fn new(context: &Context, http: &'a Http, url: &str, is_given: bool) -> Result<Self, Failure> {
+        Ok(Self {
+            url: url.to_owned(),
+            is_given,
+            anonymous: context.anonymous_client()?.at(url)?,
+            client: context.client()?.at(url)?,
+            http,
+        })
+    }
+
+    /// Tries without credentials first, because logging in needs quorum.
+    async fn request<T>(
+        &self,
+        send: impl AsyncFn(&Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        match Box::pin(send(&self.anonymous)).await {
+            Err(error)
+                if matches!(
+                    error.code(),
+                    Some(
+                        Code::InvalidArgument
+                            | Code::Unauthenticated
+                            | Code::PermissionDenied
+                            | Code::Unknown
+                    )
+                ) =>
+            {
+                Box::pin(send(&self.client)).await
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn view(&self) -> Result<View, Unidentified> {
+        let failed = |error: Error, member_id| Unidentified {
+            url: self.url.clone(),
+            error: words(&error),
+            member_id,
+        };
+        // Unlike a request, this does not wait for a server that is down.
+        let connected = Box::pin(self.anonymous.connect()).await;
+        connected.map_err(|error| failed(error, None))?;
+        let list = MemberListRequest {
+            linearizable: false,
+        };
+        let (status, list, reply) = futures_util::join!(
+            self.request(async |client| client.status(StatusRequest {}).await),
+            self.request(async |client| client.member_list(list).await),
+            Box::pin(self.http.get(&self.url, "/metrics")),
+        );
+        let metrics = reply.map(|reply| Metrics::parse(&reply.body));
+        let metrics = metrics.unwrap_or_default();
+        let scraped_id = metrics.values_of("etcd_server_id", "server_id").pop_first();
+        let scraped_id = scraped_id.and_then(|id| u64::from_str_radix(&id, 16).ok());
+        let status = status.map_err(|error| failed(error, scraped_id))?;
+        let header = status.header.unwrap_or_default();
+        // Behind a load balancer, each response can come from another member.
+        let list = list.ok().filter(|list| {
+            list.header
+                .is_some_and(|own| own.member_id == header.member_id)
+        });
+        let members = list.map(|list| list.members).unwrap_or_default();
+        let own = members.iter().find(|member| member.id == header.member_id);
+        let process_start = metrics
+            .sum("process_start_time_seconds")
+            .filter(|_| scraped_id == Some(header.member_id));
+        Ok(View {
+            url: self.url.clone(),
+            is_given: self.is_given,
+            identity: Identity {
+                cluster_id: header.cluster_id,
+                member_id: header.member_id,
+                leader: status.leader,
+                term: status.raft_term,
+                client_urls: own.map(|member| member.client_urls.clone()),
+                process_start: process_start.map(|seconds| seconds.to_string()),
+            },
+            revision: header.revision,
+            members,
+            later_revision: None,
+            has_quorum: false,
+        })
+    }
+
+    async fn recheck(&self, view: &mut View) {
+        if view.identity.leader != 0 {
+            // Servers check permissions after they have confirmed the quorum.
+            let read = self.request(async |client| client.get("health").await);
+            let error = read.await.err();
+            view.has_quorum = error.is_none_or(|it| it.code() == Some(Code::PermissionDenied));
+        }
+        let again = self.view().await.ok();
+        let again = again.filter(|again| again.identity == view.identity);
+        view.later_revision = again.map(|again| again.revision);
+    }
+}
+
+fn address(url: &str) -> String {
+    url.parse::<Endpoint>()
+        .map_or_else(|_| url.to_owned(), |endpoint| endpoint.address())
+}
+
+fn is_tls(url: &str) -> bool {
+    url.starts_with("https:") || url.starts_with("unixs:")
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,42 @@
+use super::*;
+
+fn view(member_id: u64, leader: u64) -> View {
+    View {
+        identity: Identity {
+            member_id,
+            leader,
+            process_start: Some("1".to_owned()),
+            ..Identity::default()
+        },
+        later_revision: Some(5),
+        has_quorum: true,
+        ..View::default()
+    }
+}
+
+#[test]
+fn elections_restarts_and_aliases_are_not_a_second_cluster() {
+    let check = |mut other: View, change: fn(&mut View), expected| {
+        change(&mut other);
+        assert_eq!(Conflict::proven(&view(1, 1), &other), expected);
+        assert_eq!(Conflict::proven(&other, &view(1, 1)), expected);
+    };
+    check(view(2, 1), |_| {}, None);
+    check(view(2, 0), |_| {}, None);
+    check(view(2, 2), |_| {}, Some(Conflict::TwoLeaders));
+    check(view(2, 2), |it| it.has_quorum = false, None);
+    check(view(2, 2), |it| it.later_revision = None, None);
+
+    check(view(1, 1), |_| {}, None);
+    check(view(1, 1), |it| it.identity.process_start = None, None);
+    check(view(1, 1), |it| it.revision = 5, None);
+    check(
+        view(1, 1),
+        |it| it.revision = 6,
+        Some(Conflict::DuplicateMember),
+    );
+    let mut restarted = view(1, 1);
+    restarted.identity.process_start = Some("2".to_owned());
+    check(restarted.clone(), |_| {}, Some(Conflict::DuplicateMember));
+    check(restarted, |it| it.later_revision = None, None);
+}
