@@ -5,6 +5,7 @@ pub(crate) mod defrag;
 pub(crate) mod downgrade;
 pub(crate) mod endpoint;
 pub(crate) mod member;
+mod member_arg;
 pub(crate) mod move_leader;
 mod offline;
 pub(crate) mod snapshot;

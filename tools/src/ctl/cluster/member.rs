@@ -1,15 +1,16 @@
 //! `member`: who belongs to the cluster.
 use clap::{Args, Subcommand};
+use varve_client::Client;
 use varve_client::proto::etcdserverpb::{
     MemberAddRequest, MemberAddResponse, MemberListRequest, MemberPromoteRequest,
     MemberRemoveRequest, MemberUpdateRequest,
 };
 
+use super::member_arg::resolve;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
 use crate::ctl::keys::get::is_serializable;
 use crate::ctl::output::{Answer, Format, say};
-use crate::flags::values;
 use crate::go_text::go_quoted;
 
 #[derive(Debug, Args)]
@@ -40,14 +41,14 @@ enum Command {
     },
     /// Remove a member.
     Remove {
-        /// Member ID in hexadecimal, as shown by `member list`.
-        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
+        /// Member name, or ID in hexadecimal, as shown by `member list`.
+        #[arg(value_name = "MEMBER", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
     /// Change a member's peer URLs.
     Update {
-        /// Member ID in hexadecimal, as shown by `member list`.
-        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
+        /// Member name, or ID in hexadecimal, as shown by `member list`.
+        #[arg(value_name = "MEMBER", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
         /// Comma-separated peer URLs of the member (required).
         #[arg(
@@ -66,8 +67,8 @@ enum Command {
     },
     /// Promote a learner to a voting member.
     Promote {
-        /// Member ID in hexadecimal, as shown by `member list`.
-        #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
+        /// Member name, or ID in hexadecimal, as shown by `member list`.
+        #[arg(value_name = "MEMBER", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<String>,
     },
 }
@@ -81,18 +82,18 @@ impl Member {
                 learner,
             } => add(context, &args, &peer_urls, learner).await,
             Command::Remove { args } => {
-                let id = member_id(&args)?;
                 let client = context.client()?;
+                let id = member_id(context, &client, &args).await?;
                 let answer = client.member_remove(MemberRemoveRequest { id }).await;
                 context.show(&client, answer, |answer| Answer::MemberRemove(id, answer))
             }
             Command::Update { args, peer_urls } => {
-                let id = member_id(&args)?;
+                let client = context.client()?;
+                let id = member_id(context, &client, &args).await?;
                 let request = MemberUpdateRequest {
                     id,
                     peer_urls: urls(&peer_urls)?,
                 };
-                let client = context.client()?;
                 let answer = client.member_update(request).await;
                 context.show(&client, answer, |answer| Answer::MemberUpdate(id, answer))
             }
@@ -103,8 +104,8 @@ impl Member {
                 context.show(&client, answer, Answer::MemberList)
             }
             Command::Promote { args } => {
-                let id = member_id(&args)?;
                 let client = context.client()?;
+                let id = member_id(context, &client, &args).await?;
                 let answer = client.member_promote(MemberPromoteRequest { id }).await;
                 context.show(&client, answer, |answer| Answer::MemberPromote(id, answer))
             }
@@ -112,15 +113,16 @@ impl Member {
     }
 }
 
-fn member_id(args: &[String]) -> Result<u64, Failure> {
-    let [id] = args else {
+async fn member_id(context: &Context, client: &Client, args: &[String]) -> Result<u64, Failure> {
+    let [member] = args else {
         return Err(Failure::arguments("member ID is not provided"));
     };
-    values::member_id(id).map_err(|error| {
+    let invalid = |error| {
         Failure::arguments(format_args!(
             "bad member ID arg ({error}), expecting ID in Hex"
         ))
-    })
+    };
+    resolve(context, client, member, invalid).await
 }
 
 fn urls(list: &str) -> Result<Vec<String>, Failure> {

@@ -2,15 +2,15 @@
 use clap::Args;
 use varve_client::proto::etcdserverpb::{MoveLeaderRequest, StatusRequest};
 
+use super::member_arg::resolve;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Answer;
-use crate::flags::values;
 
 #[derive(Debug, Args)]
 pub(crate) struct MoveLeader {
-    /// Member ID of the new leader, in hexadecimal.
-    #[arg(value_name = "ID", required = true, num_args = 1, action = clap::ArgAction::Set)]
+    /// Name of the new leader, or its member ID in hexadecimal.
+    #[arg(value_name = "MEMBER", required = true, num_args = 1, action = clap::ArgAction::Set)]
     args: Vec<String>,
 }
 
@@ -19,8 +19,8 @@ impl MoveLeader {
         let [target] = &*self.args else {
             return Err(Failure::arguments("move-leader command needs 1 argument"));
         };
-        let target_id = values::member_id(target).map_err(Failure::arguments)?;
         let client = context.client()?;
+        let target_id = resolve(context, &client, target, Failure::arguments).await?;
         // The leader alone can give its office away.
         for endpoint in &context.global.endpoints {
             let member = client.at(endpoint)?;
