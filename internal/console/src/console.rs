@@ -146,10 +146,11 @@ impl Console {
         let client = parts.extensions.get().unwrap_or(&self.site.client).clone();
         let query = parts.uri.query().unwrap_or_default();
         let visit = Visit {
-            target: if query.is_empty() {
-                name.to_owned()
-            } else {
-                format!("{name}?{query}")
+            target: match query {
+                // A redirect cannot repeat a form.
+                _ if parts.method == Method::POST => String::new(),
+                "" => name.to_owned(),
+                query => format!("{name}?{query}"),
             },
             query: Parameters::parse(query.as_bytes()),
             form: Parameters::parse(&form),

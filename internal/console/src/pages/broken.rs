@@ -3,7 +3,6 @@ use askama::Template;
 use http::Response;
 
 use crate::site::Site;
-use crate::text::bytes::parameter;
 use crate::web::answer::{Body, page, see};
 use crate::web::failure::Failure;
 use crate::web::frame::{Frame, Place};
@@ -15,20 +14,19 @@ struct Broken {
     frame: Frame,
     title: &'static str,
     text: String,
+    is_refused: bool,
 }
 
 /// Tells why; who has to sign in is taken there, and back afterwards.
 pub(crate) fn show(site: &Site, visit: &Visit, failure: &Failure) -> Response<Body> {
     if *failure == Failure::SignIn {
-        return see(&format!(
-            "sign-in?next={}",
-            parameter(visit.target.as_bytes())
-        ));
+        return see(&visit.sign_in_link());
     }
     let broken = Broken {
         frame: site.frame(visit, Place::Elsewhere, failure.title()),
         title: failure.title(),
         text: failure.text().to_owned(),
+        is_refused: matches!(failure, Failure::Refused(_)),
     };
     page(failure.status(), &broken)
 }

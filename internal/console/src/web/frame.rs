@@ -39,6 +39,8 @@ pub(crate) struct Frame {
     pub(crate) host: String,
     /// Who is signed in.
     pub(crate) user: Option<String>,
+    /// The link to the sign-in page. A visitor with a client certificate is never redirected there.
+    pub(crate) sign_in: String,
     pub(crate) may_write: bool,
     /// Goes with every form.
     pub(crate) seal: String,

@@ -11,11 +11,12 @@ use super::hosts::host_of;
 use super::parameters::Parameters;
 use super::seal::Sealer;
 use super::session::Session;
+use crate::text::bytes::parameter;
 
 /// A request for a page.
 #[derive(Debug)]
 pub(crate) struct Visit {
-    /// What is asked for, without the path that leads to the console: `keys?prefix=a`.
+    /// What is asked for, without the path that leads to the console: `keys?prefix=a`. Empty for a form.
     pub(crate) target: String,
     pub(crate) query: Parameters,
     /// What a form sent.
@@ -39,11 +40,17 @@ impl Visit {
             place,
             host: self.authority.clone(),
             user: self.session.as_ref().map(|session| session.user.clone()),
+            sign_in: self.sign_in_link(),
             may_write: self.may_write,
             seal: sealer.seal(&self.cookie),
             version: VERSION,
             has_menu: true,
         }
+    }
+
+    /// The sign-in page, which then returns to this one.
+    pub(crate) fn sign_in_link(&self) -> String {
+        format!("sign-in?next={}", parameter(self.target.as_bytes()))
     }
 
     /// Fails if the cluster wants to know who asks and this visitor has not said it. Who may see what is decided by each

@@ -50,6 +50,34 @@ async fn root_finds_the_culprit_and_other_users_do_not() {
     assert!(!deleted.has("mallory"), "{deleted:?}");
 }
 
+/// A client certificate, like a token in the console's own client, prevents the redirect to the sign-in page.
+#[tokio::test]
+async fn a_visitor_with_an_implicit_identity_can_sign_in() {
+    let server = Server::start().await;
+    ask_for_users(&server.client()).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let (_keep, stop) = watch::channel(false);
+    let console = Console::new(Options {
+        client: server.client_as("alice"),
+        source: Arc::new(Basic),
+        may_write: false,
+        hosts: Vec::new(),
+        stop,
+    });
+    let _serving = tokio::spawn(serve(console.unwrap(), listener));
+
+    let mut alice = Visitor::new(&address);
+    for (link, status, offers) in [("watch", 200, 1), ("keys", 403, 2)] {
+        let page = alice.get(link).await;
+        let offer = format!("href=\"sign-in?next={link}\"");
+        let found = (page.status, page.html.matches(&offer).count());
+        assert_eq!(found, (status, offers), "{page:?}");
+    }
+    let page = Visitor::signed_in(&address, "root").await.get("keys").await;
+    assert!(page.status == 200 && !page.has("sign-in"), "{page:?}");
+}
+
 #[tokio::test]
 async fn the_history_of_a_deleted_key_ends_after_any_compaction() {
     let server = Server::start().await;
