@@ -1,13 +1,13 @@
 //! The client.
 use std::collections::HashMap;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::HeaderValue;
 use tokio::sync::mpsc;
-use varve_proto::etcdserverpb::{MemberListRequest, WatchCreateRequest};
+use varve_proto::etcdserverpb::{MemberListRequest, TxnRequest, TxnResponse, WatchCreateRequest};
 use varve_proto::prost::Message;
 
 use crate::config::Config;
@@ -208,7 +208,32 @@ impl Client {
     pub(crate) async fn scoped<T: Message + Default + Keys>(
         &self,
         method: Method,
+        message: impl Message + Keys,
+    ) -> Result<T, Error> {
+        self.in_scope(message, |frame| self.send(method, frame))
+            .await
+    }
+
+    /// Sends a transaction that writes, and returns [`Error::OutcomeUnknown`] unless a failure is certain.
+    pub(crate) async fn txn_tracked(&self, request: TxnRequest) -> Result<TxnResponse, Error> {
+        const TXN: Method = Method::once("/etcdserverpb.KV/Txn");
+        let may_be_applied = AtomicBool::new(false);
+        let send = |frame| {
+            let (calls, metadata) = (&self.calls, &self.metadata);
+            self.within_timeout(calls.unary_tracked(TXN, frame, metadata, &may_be_applied))
+        };
+        match self.in_scope(request, send).await {
+            Err(cause) if may_be_applied.load(Ordering::Relaxed) => {
+                Err(Error::OutcomeUnknown(Box::new(cause)))
+            }
+            outcome => outcome,
+        }
+    }
+
+    async fn in_scope<T: Message + Default + Keys, F: Future<Output = Result<Bytes, Error>>>(
+        &self,
         mut message: impl Message + Keys,
+        send: impl Fn(Bytes) -> F,
     ) -> Result<T, Error> {
         let namespace = &self.scope.namespace;
         if !namespace.is_empty() {
@@ -218,7 +243,7 @@ impl Client {
         let floor = self.scope.floor();
         let mut attempts = 0;
         loop {
-            let answer = self.send(method, frame.clone()).await?;
+            let answer = send(frame.clone()).await?;
             let mut answer = T::decode(answer)?;
             if self.scope.is_in_order(answer.header(), floor) || !message.is_read() {
                 if !namespace.is_empty() {
@@ -235,7 +260,14 @@ impl Client {
     }
 
     async fn send(&self, method: Method, frame: Bytes) -> Result<Bytes, Error> {
-        let call = self.calls.unary(method, frame, &self.metadata);
+        self.within_timeout(self.calls.unary(method, frame, &self.metadata))
+            .await
+    }
+
+    async fn within_timeout(
+        &self,
+        call: impl Future<Output = Result<Bytes, Status>>,
+    ) -> Result<Bytes, Error> {
         let answer = match self.timeout {
             None => call.await,
             Some(timeout) => tokio::time::timeout(timeout, call)

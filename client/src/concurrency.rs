@@ -7,8 +7,10 @@ mod mutex;
 mod queue;
 mod session;
 mod stm;
+mod transaction;
 
 pub use election::{Election, Leaders, Leadership};
 pub use mutex::{LockGuard, Mutex};
 pub use session::Session;
 pub use stm::{Isolation, Stm};
+pub use transaction::Transaction;

@@ -53,6 +53,12 @@ pub enum Error {
     /// The response could not be decoded.
     #[error("failed to decode response: {0}")]
     Undecodable(#[from] DecodeError),
+    /// The write may have been applied, or may still be applied later. The value is the cause, such as a timeout.
+    ///
+    /// Only the [conditional writes and transactions](crate::Client#conditional-writes-and-transactions) return this.
+    /// It has no [`code`](Self::code), so that a retry rule for status codes cannot repeat the write.
+    #[error("the write may or may not have been applied: {0}")]
+    OutcomeUnknown(Box<Error>),
 }
 
 impl Error {

@@ -3,7 +3,8 @@
 //! # Invariants
 //!
 //! 1. A [`Client`] never retries a put, delete or transaction that may have been executed. After a timeout or a lost
-//!    connection, its outcome is unknown.
+//!    connection, its outcome is unknown. [`Client::transaction`] and the conditional writes report that as
+//!    [`Error::OutcomeUnknown`].
 //! 2. A [`Watcher`] delivers each change once and in revision order, or ends with an error such as [`Error::Compacted`].
 //! 3. A [`Cache`] can be stale, but its revision never decreases.
 //! 4. A lock or leadership lasts only as long as its [`Session`]. Guard writes with [`LockGuard::is_owner`] or
@@ -26,10 +27,13 @@ mod secret;
 mod services;
 pub mod undo;
 mod watch;
+mod writes;
 
 pub use cache::{Cache, Change, Snapshot, Subscription};
 pub use client::Client;
-pub use concurrency::{Election, Isolation, Leaders, Leadership, LockGuard, Mutex, Session, Stm};
+pub use concurrency::{
+    Election, Isolation, Leaders, Leadership, LockGuard, Mutex, Session, Stm, Transaction,
+};
 pub use config::Config;
 pub use error::Error;
 pub use lease::KeepAlive;

@@ -117,6 +117,24 @@ impl Stm {
     /// The request failed, and may have been applied. The reads and writes stay buffered, so create a new [`Stm`]
     /// to start over.
     pub async fn commit(&mut self) -> Result<Option<TxnResponse>, Error> {
+        let (request, read) = self.request();
+        let answer = self.client.txn(request).await?;
+        Ok(self.finish(read, answer))
+    }
+
+    /// Like [`Self::commit`], but distinguishes [`Error::OutcomeUnknown`].
+    pub(super) async fn commit_tracked(&mut self) -> Result<Option<TxnResponse>, Error> {
+        let (request, read) = self.request();
+        let answer = self.client.txn_tracked(request).await?;
+        Ok(self.finish(read, answer))
+    }
+
+    pub(super) fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// The commit request, and the keys that it reads after a conflict.
+    fn request(&self) -> (TxnRequest, Vec<Bytes>) {
         // Only the serializable levels reuse these reads after a conflict.
         let read = self.reads.keys().filter(|_| self.reads_one_revision());
         let read: Vec<Bytes> = read.cloned().collect();
@@ -132,12 +150,15 @@ impl Stm {
                 .map(|key| get(key.clone()).operation())
                 .collect(),
         };
-        let answer = self.client.txn(request).await?;
+        (request, read)
+    }
+
+    fn finish(&mut self, read: Vec<Bytes>, answer: TxnResponse) -> Option<TxnResponse> {
         self.writes.clear();
         self.reads.clear();
         self.ahead.clear();
         if answer.succeeded {
-            return Ok(Some(answer));
+            return Some(answer);
         }
         let revision = answer.header.map_or(0, |header| header.revision);
         let found = answer.responses.into_iter().map(|op| match op.response {
@@ -146,7 +167,7 @@ impl Stm {
         });
         let found = found.map(|found| Read { found, revision });
         self.ahead = read.into_iter().zip(found).collect();
-        Ok(None)
+        None
     }
 
     fn reads_one_revision(&self) -> bool {

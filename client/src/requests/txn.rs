@@ -58,6 +58,15 @@ pub fn modified_at(key: impl Into<Bytes>, revision: i64) -> Compare {
     )
 }
 
+/// Compares a key's value. A missing key never matches.
+pub(crate) fn has_value(key: Bytes, value: Bytes) -> Compare {
+    compare(
+        key,
+        compare::CompareTarget::Value,
+        compare::TargetUnion::Value(value),
+    )
+}
+
 fn compare(
     key: impl Into<Bytes>,
     target: compare::CompareTarget,

@@ -2,6 +2,7 @@
 //!
 //! The rules are those of etcd's Go client (`client/v3/retry.go`, `retry_interceptor.go`): a call that changes nothing is
 //! repeated while servers are unavailable, any other only when surely no server has seen it.
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -176,6 +177,26 @@ impl Calls {
         metadata: &Metadata,
     ) -> Result<Bytes, Status> {
         self.retry(method, frame, metadata, only_answer).await
+    }
+
+    /// Like [`Self::unary`], and keeps `may_be_applied` current, so that it is also valid after a cancellation.
+    pub(crate) async fn unary_tracked(
+        &self,
+        method: Method,
+        frame: Bytes,
+        metadata: &Metadata,
+        may_be_applied: &AtomicBool,
+    ) -> Result<Bytes, Status> {
+        let receive = |incoming| {
+            may_be_applied.store(true, Ordering::Relaxed);
+            async move {
+                only_answer(incoming).await.inspect_err(|failure| {
+                    let is_rejected = failure.unsent || failure.status.is_rejection();
+                    may_be_applied.store(!is_rejected, Ordering::Relaxed);
+                })
+            }
+        };
+        self.retry(method, frame, metadata, receive).await
     }
 
     /// Sends one message. Returns the first response, if there is one, and the stream of the others.

@@ -2,6 +2,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use varve_proto::rpc::RpcError;
 use varve_wire::Head;
 
 macro_rules! define_code {
@@ -66,6 +67,23 @@ impl Status {
 
     pub(crate) fn is_ok(&self) -> bool {
         self.code == Code::Ok
+    }
+
+    /// Whether this proves that the server did not apply a write, and never will.
+    ///
+    /// `database space exceeded` does not, because etcd applies the write that crosses the quota. Neither does
+    /// `no leader`, which can also end a request that is already proposed.
+    pub(crate) fn is_rejection(&self) -> bool {
+        let is_final = matches!(
+            self.code,
+            Code::InvalidArgument
+                | Code::NotFound
+                | Code::OutOfRange
+                | Code::PermissionDenied
+                | Code::Unauthenticated
+        );
+        is_final && self.message.starts_with("etcdserver: ")
+            || self.message == RpcError::NotSupportedForLearner.text()
     }
 
     /// Reads trailers, or the head of an answer that has nothing else. `None`: they do not say.

@@ -20,3 +20,4 @@ mod relay;
 mod tls;
 mod toolkit;
 mod watch;
+mod writes;
