@@ -1,14 +1,23 @@
 //! etcd's check that a peer connects from an address that its certificate names.
 use std::io;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
+
+use tokio::task::JoinSet;
 
 use super::error::TlsError;
 use super::x509::certificate::Certificate;
 
 /// A certificate without DNS or IP SANs is valid from anywhere. Otherwise `remote` must be an IP
 /// SAN, or match a DNS SAN by forward or reverse lookup.
-pub(super) async fn check(leaf: &Certificate, remote: IpAddr) -> Result<(), TlsError> {
+pub(super) async fn check<F>(
+    leaf: &Certificate,
+    remote: IpAddr,
+    resolve: impl Fn(String) -> F,
+) -> Result<(), TlsError>
+where
+    F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+{
     let names = &leaf.extensions.names;
     let remote = remote.to_canonical();
     if !names.has_hosts() {
@@ -21,7 +30,7 @@ pub(super) async fn check(leaf: &Certificate, remote: IpAddr) -> Result<(), TlsE
         return Err(io::Error::other(mismatch).into());
     }
     // Concurrently, so that a lookup that hangs cannot use up the handshake timeout.
-    let mut forward = pin!(matches_forward(&names.dns, remote));
+    let mut forward = pin!(matches_forward(&names.dns, remote, resolve));
     let mut reverse = Box::pin(matches_reverse(&names.dns, remote));
     tokio::select! {
         true = &mut forward => Ok(()),
@@ -33,10 +42,21 @@ pub(super) async fn check(leaf: &Certificate, remote: IpAddr) -> Result<(), TlsE
     }
 }
 
-async fn matches_forward(names: &[String], remote: IpAddr) -> bool {
-    for name in names.iter().filter(|name| !name.starts_with("*.")) {
-        if let Ok(mut found) = tokio::net::lookup_host((name.as_str(), 0)).await
-            && found.any(|address| address.ip().to_canonical() == remote)
+async fn matches_forward<F>(names: &[String], remote: IpAddr, resolve: impl Fn(String) -> F) -> bool
+where
+    F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+{
+    let mut lookups = JoinSet::new();
+    for name in names {
+        if !name.starts_with("*.") {
+            lookups.spawn(resolve(name.clone()));
+        }
+    }
+    while let Some(lookup) = lookups.join_next().await {
+        if let Ok(Ok(found)) = lookup
+            && found
+                .iter()
+                .any(|address| address.ip().to_canonical() == remote)
         {
             return true;
         }

@@ -1,5 +1,6 @@
 //! What a certificate must say beyond being signed by an authority we trust.
-use std::net::IpAddr;
+use std::io;
+use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use rustls::pki_types::CertificateDer;
@@ -9,7 +10,7 @@ use super::x509::certificate::Certificate;
 use super::{address, crl};
 
 /// Whose certificates are taken; with both lists empty, anybody's.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Allowed {
     pub(super) cns: Vec<String>,
     pub(super) hostnames: Vec<String>,
@@ -37,7 +38,7 @@ impl Allowed {
 }
 
 /// What a listener asks of a client's certificate.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Checks {
     pub(super) allowed: Allowed,
     pub(super) crl: Option<PathBuf>,
@@ -47,11 +48,15 @@ pub(super) struct Checks {
 impl Checks {
     /// Checks the chain of a client that connected from `remote`; without a chain there is only the
     /// list of who is allowed.
-    pub(super) async fn check(
+    pub(super) async fn check<F>(
         &self,
         chain: &[CertificateDer<'_>],
         remote: Option<IpAddr>,
-    ) -> Result<(), TlsError> {
+        resolve: impl Fn(String) -> F,
+    ) -> Result<(), TlsError>
+    where
+        F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+    {
         self.allowed.check(chain)?;
         let Some(first) = chain.first() else {
             return Ok(());
@@ -63,7 +68,7 @@ impl Checks {
             && self.compare_address
         {
             let leaf = Certificate::from_der(first).ok_or(TlsError::Certificate)?;
-            address::check(&leaf, remote).await?;
+            address::check(&leaf, remote, resolve).await?;
         }
         Ok(())
     }

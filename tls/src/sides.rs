@@ -1,7 +1,7 @@
 //! Both ends of a connection that becomes secure.
 use std::fmt;
 use std::io;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use rustls::pki_types::ServerName;
@@ -118,7 +118,12 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Configures one handshake with the current CA bundle.
-    fn config(&self, rejection: RejectionSlot, is_name_hidden: bool) -> Arc<ServerConfig> {
+    fn config(
+        &self,
+        checks: &Arc<Checks>,
+        rejection: RejectionSlot,
+        is_name_hidden: bool,
+    ) -> Arc<ServerConfig> {
         let (builder, mut storage): (_, Arc<dyn StoresServerSessions>) = if is_name_hidden {
             // Resumption hashes a truncated ClientHello, which cannot be restored.
             (
@@ -134,6 +139,7 @@ impl Listener {
                 storage = sessions.clone();
                 builder.with_client_cert_verifier(Arc::new(ClientVerifier {
                     roots,
+                    checks: Arc::clone(checks),
                     sessions,
                     rejection,
                     is_name_hidden,
@@ -173,12 +179,38 @@ impl ServerTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
+        let resolve = |name: String| async move {
+            tokio::net::lookup_host((name, 0))
+                .await
+                .map(Iterator::collect)
+        };
+        self.accept_with_resolver(stream, remote, resolve).await
+    }
+
+    /// Like [`accept`](Self::accept), but `resolve` looks up the names in the client's certificate.
+    #[doc(hidden)]
+    pub async fn accept_with_resolver<S, F>(
+        &self,
+        stream: S,
+        remote: Option<IpAddr>,
+        resolve: impl Fn(String) -> F,
+    ) -> Result<server::TlsStream<S>, TlsError>
+    where
+        S: AsyncRead + AsyncWrite + Unpin,
+        F: Future<Output = io::Result<Vec<SocketAddr>>> + Send + 'static,
+    {
         let rejection = RejectionSlot::default();
-        let configure = |is_name_hidden| self.listener.config(rejection.clone(), is_name_hidden);
+        let configure = |is_name_hidden| {
+            self.listener
+                .config(&self.checks, rejection.clone(), is_name_hidden)
+        };
         let accepted = hello::accept(stream, configure).await;
+        if rejection.is_not_allowed() {
+            return Err(TlsError::NotAllowed);
+        }
         let stream = accepted.map_err(|error| rejection.explain(error))?;
         let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-        self.checks.check(chain, remote).await?;
+        self.checks.check(chain, remote, resolve).await?;
         Ok(stream)
     }
 

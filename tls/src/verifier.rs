@@ -7,6 +7,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
+use super::check::Checks;
 use super::sessions::Sessions;
 use super::sni;
 use super::suites::TlsVersion;
@@ -24,6 +25,10 @@ pub(super) struct RejectionSlot(Arc<OnceLock<Rejection>>);
 impl RejectionSlot {
     fn record(&self, rejection: Rejection) -> Error {
         self.0.get_or_init(|| rejection).alert().into()
+    }
+
+    pub(super) fn is_not_allowed(&self) -> bool {
+        matches!(self.0.get(), Some(Rejection::NotAllowed))
     }
 
     /// Replaces a handshake error with the recorded reason, if there is one.
@@ -52,6 +57,7 @@ pub(super) struct ServerVerifier {
 #[derive(Debug)]
 pub(super) struct ClientVerifier {
     pub(super) roots: Arc<Roots>,
+    pub(super) checks: Arc<Checks>,
     pub(super) sessions: Arc<Sessions>,
     pub(super) rejection: RejectionSlot,
     pub(super) is_name_hidden: bool,
@@ -122,6 +128,9 @@ impl ClientCertVerifier for ClientVerifier {
     ) -> Result<ClientCertVerified, Error> {
         let (_, expires) = verify_chain(leaf, intermediates, &self.roots, Usage::Client, now)
             .map_err(|rejection| self.rejection.record(rejection))?;
+        // Checked during the handshake, so that the client gets an alert.
+        let allowed = self.checks.allowed.check(std::slice::from_ref(leaf));
+        allowed.map_err(|_| self.rejection.record(Rejection::NotAllowed))?;
         self.sessions.expire_at(u64::try_from(expires).unwrap_or(0));
         Ok(ClientCertVerified::assertion())
     }

@@ -6,6 +6,7 @@ use std::io;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
+use varve_rpc::DialDeadline;
 use varve_tls::{ClientTls, TlsFiles};
 use varve_wire::Keepalive;
 
@@ -94,34 +95,34 @@ impl Dialer {
 
     /// Connects, and waits for the server's first bytes.
     pub(crate) async fn dial(&self, endpoint: &Endpoint) -> io::Result<Connection> {
-        let connecting = self.connect(endpoint);
-        match tokio::time::timeout(self.timeout, connecting).await {
-            Ok(connected) => connected,
-            Err(_) => Err(io::ErrorKind::TimedOut.into()),
-        }
-    }
-
-    async fn connect(&self, endpoint: &Endpoint) -> io::Result<Connection> {
+        let deadline = DialDeadline::after(Some(self.timeout));
         let tls = self.is_secure(endpoint).then_some(&self.tls);
         match &endpoint.place {
             Place::Tcp { host, port } => {
-                let stream = varve_rpc::connect_tcp((host.as_str(), *port), None).await?;
+                let stream = deadline.connect_tcp((host, *port), None).await?;
                 stream.set_nodelay(true)?;
-                self.secure(tls, host, stream).await
+                self.secure(tls, host, stream, deadline).await
             }
             Place::Unix(path) => {
-                let stream = varve_rpc::connect_unix(path.as_ref()).await?;
+                let connect = || {
+                    deadline.limit(
+                        "the connection attempt",
+                        varve_rpc::connect_unix(path.as_ref()),
+                    )
+                };
                 let name = socket_host(path);
-                let named = self.secure(tls, name, stream).await;
+                let named = self.secure(tls, name, connect().await?, deadline).await;
                 if named.is_ok() || tls.is_none() || name == LOCALHOST {
                     return named;
                 }
                 // A certificate for the local host is also valid for its sockets.
-                let stream = varve_rpc::connect_unix(path.as_ref()).await?;
-                self.secure(tls, LOCALHOST, stream).await.or(named)
+                let local = self
+                    .secure(tls, LOCALHOST, connect().await?, deadline)
+                    .await;
+                local.or(named)
             }
             Place::InProcess => match &self.in_process {
-                Some(server) => self.shake_hands(server.connect()).await,
+                Some(server) => self.shake_hands(server.connect(), deadline).await,
                 None => Err(io::Error::other("no in-process server is configured")),
             },
         }
@@ -132,28 +133,35 @@ impl Dialer {
         tls: Option<&ClientTls>,
         host: &str,
         stream: S,
+        deadline: DialDeadline,
     ) -> io::Result<Connection>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        match tls {
-            None => self.shake_hands(stream).await,
-            Some(tls) => self.shake_hands(tls.connect(host, stream).await?).await,
-        }
+        let Some(tls) = tls else {
+            return self.shake_hands(stream, deadline).await;
+        };
+        // Boxed, because the future would otherwise hold several copies of the TLS state.
+        let handshake = Box::pin(tls.connect(host, stream));
+        let stream = deadline.limit("the TLS handshake", handshake).await?;
+        self.shake_hands(stream, deadline).await
     }
 
-    async fn shake_hands<S>(&self, stream: S) -> io::Result<Connection>
+    async fn shake_hands<S>(&self, stream: S, deadline: DialDeadline) -> io::Result<Connection>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
-        let connection = Connection::start(stream, self.keepalive).await;
-        // The connection ended, and its stream with it.
-        connection.ok_or_else(|| {
-            io::Error::new(
-                io::ErrorKind::ConnectionReset,
-                "the server closed the connection before the HTTP/2 handshake; check whether it requires TLS or a client certificate",
-            )
-        })
+        let handshake = Box::pin(async {
+            // With TLS 1.3, a server's alert about the client certificate arrives only now.
+            Connection::start(stream, self.keepalive).await.map_err(|cause| {
+                let text = format!(
+                    "the server closed the connection before the HTTP/2 handshake: {cause}; check whether it \
+                     requires TLS or a client certificate"
+                );
+                io::Error::new(io::ErrorKind::ConnectionReset, text)
+            })
+        });
+        deadline.limit("the HTTP/2 handshake", handshake).await
     }
 }
 

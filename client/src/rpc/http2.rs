@@ -30,8 +30,8 @@ pub(crate) struct Connection {
 }
 
 impl Connection {
-    /// Speaks HTTP/2 on a stream, and waits until the other side does so, too. `None` if it does not.
-    pub(crate) async fn start<S>(stream: S, keepalive: Option<Keepalive>) -> Option<Self>
+    /// Speaks HTTP/2 on a stream, and waits until the other side does so, too. An error says why the connection ended first.
+    pub(crate) async fn start<S>(stream: S, keepalive: Option<Keepalive>) -> Result<Self, String>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
@@ -42,8 +42,9 @@ impl Connection {
         };
         let (greeted, greeting) = oneshot::channel();
         tokio::spawn(Task::new(stream, inbox, keepalive, greeted));
-        greeting.await.ok()?;
-        Some(connection)
+        let greeting = greeting.await;
+        greeting.map_err(|_| "the connection task has exited")??;
+        Ok(connection)
     }
 
     /// Whether it takes no more calls.

@@ -132,8 +132,13 @@ impl Link {
 
 /// `connection refused`, where the system says `Connection refused (os error 111)`: scripts look for Go's words.
 fn in_gos_words(error: &str) -> String {
-    let text = error.split(" (os error").next().unwrap_or_default();
+    let (text, number) = error.split_once(" (os error").unwrap_or((error, ""));
+    let (_, rest) = number.split_once(')').unwrap_or_default();
     let mut letters = text.chars();
     let first = letters.next().map(|first| first.to_ascii_lowercase());
-    first.into_iter().chain(letters).collect()
+    first
+        .into_iter()
+        .chain(letters)
+        .chain(rest.chars())
+        .collect()
 }

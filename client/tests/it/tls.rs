@@ -54,6 +54,34 @@ fn a_sockets_certificate_names_its_file_or_localhost() {
 }
 
 #[test]
+fn a_servers_alert_about_the_client_certificate_is_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let socket = dir.path().join("localhost");
+    let files = self_signed(&dir.path().join("tls"), &["localhost".to_owned()], 1).unwrap();
+    let url = format!("unixs://{}", socket.display());
+    let builder = Server::builder()
+        .temporary()
+        .client_url(url.clone())
+        .flag("--cert-file", files.cert.to_str().unwrap())
+        .flag("--key-file", files.key.to_str().unwrap())
+        .flag("--trusted-ca-file", files.cert.to_str().unwrap());
+    let _server = Server::start_cluster([builder]).unwrap();
+    let config = Config {
+        tls: Some(TlsFiles {
+            trusted_ca: Some(files.cert),
+            ..TlsFiles::default()
+        }),
+        ..config(&url)
+    };
+    let client = Client::new(&config).unwrap();
+    let error = Runtime::new()
+        .unwrap()
+        .block_on(client.connect())
+        .unwrap_err();
+    assert!(error.to_string().contains("CertificateRequired"), "{error}");
+}
+
+#[test]
 fn a_client_without_tls_settings_chooses_tls_like_etcds_client() {
     let dir = tempfile::tempdir().unwrap();
     let socket = dir.path().join("localhost");

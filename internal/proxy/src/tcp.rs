@@ -10,12 +10,13 @@ mod relay;
 mod remotes;
 
 use std::collections::BTreeSet;
-use std::net::IpAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
+use varve_rpc::DialDeadline;
 use varve_rpc::dns::Target;
 use varve_syntax::split_host_port;
 
@@ -39,8 +40,7 @@ pub async fn serve(
     if retry_delay.is_zero() {
         retry_delay = ZERO_RETRY_DELAY;
     }
-    let (host, port) = split_host_port(listen)
-        .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+    let (host, port) = split_address(listen)
         .ok_or_else(|| format!("failed to validate listen address: {listen}"))?;
     // An empty host means every address.
     let host = if host.is_empty() { "0.0.0.0" } else { host };
@@ -102,13 +102,17 @@ async fn pass(client: TcpStream, remotes: Arc<Remotes>, retry_delay: Duration) {
 }
 
 async fn dial(address: &str) -> std::io::Result<TcpStream> {
-    // The resolver has its own timeouts. By default, it waits 5 s for each name server that is down.
-    let addresses: Vec<_> = lookup_host(address).await?.collect();
+    let (host, port) = split_address(address).ok_or(std::io::ErrorKind::InvalidInput)?;
+    // No timeout applies, because a failure deactivates the endpoint. The resolver has its own.
+    let addresses = varve_rpc::resolve(host, port).await?;
     let connecting = varve_rpc::connect_tcp(addresses.as_slice(), None);
-    match tokio::time::timeout(DIAL_TIMEOUT, connecting).await {
-        Ok(connected) => connected,
-        Err(_) => Err(std::io::ErrorKind::TimedOut.into()),
-    }
+    let deadline = DialDeadline::after(Some(DIAL_TIMEOUT));
+    deadline.limit("the TCP handshake", connecting).await
+}
+
+fn split_address(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = split_host_port(address)?;
+    Some((host, port.parse().ok()?))
 }
 
 /// Looks now and then whether members that were left out can be reached again.
@@ -137,12 +141,12 @@ async fn refuse_itself(
     targets: &[Target],
 ) -> Result<(), String> {
     let own = resolve(host).await;
-    let own = own.ok_or_else(|| format!("failed to resolve listen host: {host}"))?;
+    let own = own.map_err(|error| format!("failed to resolve listen host: {host} ({error})"))?;
     for target in targets {
         let (host, target_port) = (&target.host, target.port);
         let addresses = resolve(host).await;
-        let addresses =
-            addresses.ok_or_else(|| format!("failed to resolve endpoint host: {host}"))?;
+        let addresses = addresses
+            .map_err(|error| format!("failed to resolve endpoint host: {host} ({error})"))?;
         if port == target_port
             && let Some(same) = addresses.intersection(&own).next()
         {
@@ -154,9 +158,9 @@ async fn refuse_itself(
     Ok(())
 }
 
-async fn resolve(host: &str) -> Option<BTreeSet<IpAddr>> {
+async fn resolve(host: &str) -> std::io::Result<BTreeSet<IpAddr>> {
     // An endpoint without a host is local.
     let host = if host.is_empty() { "0.0.0.0" } else { host };
-    let addresses = lookup_host((host, 0)).await.ok()?;
-    Some(addresses.map(|address| address.ip()).collect())
+    let addresses = varve_rpc::resolve(host, 0).await?;
+    Ok(addresses.iter().map(SocketAddr::ip).collect())
 }

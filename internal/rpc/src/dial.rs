@@ -1,4 +1,5 @@
 //! TCP connections to a host with several addresses, some of which may not respond (Happy Eyeballs, RFC 8305).
+use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
@@ -6,9 +7,51 @@ use std::time::Duration;
 
 use tokio::net::{TcpSocket, TcpStream, ToSocketAddrs, lookup_host};
 use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use crate::resolve::resolve;
 
 /// The head start of each attempt.
 const ATTEMPT_DELAY: Duration = Duration::from_millis(250);
+
+/// Limits the steps of a dial together. After a timeout, the error names the step that was in progress.
+#[derive(Clone, Copy, Debug)]
+pub struct DialDeadline(Option<Instant>);
+
+impl DialDeadline {
+    /// Starts the timeout, if there is one.
+    pub fn after(timeout: Option<Duration>) -> Self {
+        Self(timeout.and_then(|timeout| Instant::now().checked_add(timeout)))
+    }
+
+    /// Runs one step, such as "the TLS handshake".
+    pub async fn limit<T>(
+        self,
+        name: impl Display,
+        step: impl Future<Output = io::Result<T>>,
+    ) -> io::Result<T> {
+        let Some(deadline) = self.0 else {
+            return step.await;
+        };
+        let outcome = tokio::time::timeout_at(deadline, step).await;
+        outcome.unwrap_or_else(|_| {
+            let text = format!("timed out during {name}");
+            Err(io::Error::new(io::ErrorKind::TimedOut, text))
+        })
+    }
+
+    /// Like [`connect_tcp`], with the process's shared DNS lookups.
+    pub async fn connect_tcp(
+        self,
+        (host, port): (&str, u16),
+        from: Option<IpAddr>,
+    ) -> io::Result<TcpStream> {
+        let lookup = format!("the DNS lookup of {host}");
+        let addresses = self.limit(lookup, resolve(host, port)).await?;
+        let connecting = connect_tcp(addresses.as_slice(), from);
+        self.limit("the TCP handshake", connecting).await
+    }
+}
 
 /// Connects to a Unix socket.
 #[cfg(unix)]
@@ -114,6 +157,15 @@ mod tests {
         assert_eq!(error.kind(), io::ErrorKind::ConnectionRefused);
         let error = connect_tcp(open, "::1".parse().ok()).await.unwrap_err();
         assert_eq!(error.kind(), io::ErrorKind::AddrNotAvailable);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_timeout_names_the_step_in_progress() {
+        let deadline = DialDeadline::after(Some(Duration::from_secs(1)));
+        let step = std::future::pending::<io::Result<()>>();
+        let error = deadline.limit("the step", step).await.unwrap_err();
+        assert_eq!(error.kind(), io::ErrorKind::TimedOut);
+        assert_eq!(error.to_string(), "timed out during the step");
     }
 
     #[test]

@@ -13,6 +13,7 @@ use hyper_util::client::legacy;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use varve_tls::TlsError;
 
+use crate::with_causes;
 use connector::Connector;
 pub use connector::Dialing;
 #[doc(hidden)]
@@ -79,7 +80,7 @@ where
         self.client
             .request(request)
             .await
-            .map_err(|error| in_full(&error))
+            .map_err(|error| with_causes(&error))
     }
 }
 
@@ -99,7 +100,7 @@ impl Fetcher<Full<Bytes>> {
                 return Ok(FetchedResponse {
                     status: head.status,
                     headers: head.headers,
-                    body: body.map_err(|error| error.to_string())?.to_bytes(),
+                    body: body.map_err(|error| with_causes(&*error))?.to_bytes(),
                 });
             };
             parts.uri = redirected(&parts.uri, location)
@@ -117,15 +118,4 @@ fn redirected(from: &Uri, location: &str) -> Result<Uri, http::uri::InvalidUri> 
         Some(host) if location.starts_with('/') => format!("{scheme}://{host}{location}").parse(),
         _ => location.parse(),
     }
-}
-
-/// An error with what is behind it: hyper's own text says little.
-fn in_full(error: &dyn std::error::Error) -> String {
-    let mut text = error.to_string();
-    let mut source = error.source();
-    while let Some(error) = source {
-        text = format!("{text}: {error}");
-        source = error.source();
-    }
-    text
 }

@@ -17,16 +17,22 @@
 //! 3. Codes and texts are those of etcd under grpc-go, also for what etcd never sees (unknown
 //!    methods, oversized messages, deadlines).
 
+mod causes;
 mod deadline;
 mod dial;
 mod keepalive;
+mod resolve;
 
 pub use deadline::DeadlineIo;
 pub use dial::connect_tcp;
-#[doc(hidden)]
-pub use dial::connect_unix;
 pub use keepalive::KeepaliveTimer;
 pub use varve_proto::rpc::{Code, Kind, Method, RpcError, Status};
+#[doc(hidden)]
+pub use {
+    causes::with_causes,
+    dial::{DialDeadline, connect_unix},
+    resolve::resolve,
+};
 
 #[cfg(feature = "server")]
 mod body;

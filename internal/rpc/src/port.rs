@@ -311,7 +311,8 @@ impl Gate {
                     if self.plain && !speaks_tls(&stream).await? {
                         return Ok(Stream::Tcp(stream));
                     }
-                    let stream = tls.accept(stream, remote).await?;
+                    let resolve = |name: String| async move { crate::resolve(&name, 0).await };
+                    let stream = tls.accept_with_resolver(stream, remote, resolve).await?;
                     let name = tls.common_name(&stream);
                     (Stream::Other(Box::new(stream)), name)
                 }

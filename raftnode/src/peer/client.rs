@@ -2,6 +2,8 @@
 //!
 //! Used by the pipeline, the prober and the stream readers of this module, each with a connection of its
 //! own, and by the server for the small endpoints of the peer URL. Runs on tokio tasks.
+use std::error::Error as _;
+use std::io;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -127,13 +129,7 @@ impl PeerClient {
     ) -> Result<Download, PeerError> {
         let url = PeerUrl::parse(url)?;
         let mut link = self.open_with(&url, timeout).await?;
-        let mut request = request.map(full);
-        address(&url, &mut request);
-        let response = link
-            .sender
-            .send_request(request)
-            .await
-            .map_err(|source| failed(&url, source))?;
+        let response = link.send(request.map(full)).await?;
         if !response.status().is_success() {
             let response = read_answer(&url, response).await?;
             return Err(PeerError::Status {
@@ -217,14 +213,14 @@ impl PeerClient {
         let io = DeadlineIo::new(io, Some(answer), Some(self.timings.write)).while_writing();
         let (sender, driver) = handshake(url, io).await?;
         let driver = tokio::spawn(async move {
-            if let Err(error) = driver.await {
-                tracing::debug!(%error, "peer connection closed");
-            }
+            let ended = driver.await;
+            ended.inspect_err(|error| tracing::debug!(%error, "peer connection closed"))
         });
         Ok(Link {
             url: url.clone(),
             sender,
-            driver,
+            driver: Some(driver),
+            is_new: true,
             last_used: Instant::now(),
         })
     }
@@ -270,6 +266,21 @@ pub(crate) fn failed(url: &PeerUrl, source: hyper::Error) -> PeerError {
     }
 }
 
+/// Like [`failed`], for a connection that has not delivered a response yet.
+pub(crate) fn first_request_failed(url: &PeerUrl, source: hyper::Error) -> PeerError {
+    use io::ErrorKind::{BrokenPipe, ConnectionReset, UnexpectedEof};
+    let mut causes = std::iter::successors(source.source(), |&cause| cause.source());
+    let is_closed = match causes.find_map(|cause| cause.downcast_ref::<io::Error>()) {
+        Some(cause) => matches!(cause.kind(), BrokenPipe | ConnectionReset | UnexpectedEof),
+        None => source.is_incomplete_message() || source.is_canceled(),
+    };
+    if url.is_tls() && is_closed {
+        let url = url.to_string();
+        return PeerError::ClosedAfterHandshake { url, source };
+    }
+    failed(url, source)
+}
+
 pub(crate) fn timed_out(url: &PeerUrl, timeout: Duration) -> PeerError {
     PeerError::Timeout {
         url: url.to_string(),
@@ -292,7 +303,10 @@ pub(crate) fn address<B>(url: &PeerUrl, request: &mut Request<B>) {
 pub(crate) struct Link {
     url: PeerUrl,
     sender: SendRequest<PeerBody>,
-    driver: JoinHandle<()>,
+    /// `None` once its outcome has been reported.
+    driver: Option<JoinHandle<hyper::Result<()>>>,
+    /// Whether no response has arrived yet.
+    is_new: bool,
     last_used: Instant,
 }
 
@@ -308,24 +322,47 @@ impl Link {
     /// Sends a request and reads the whole answer.
     pub(crate) async fn exchange(
         &mut self,
-        mut request: Request<PeerBody>,
+        request: Request<PeerBody>,
     ) -> Result<Response<Bytes>, PeerError> {
-        address(&self.url, &mut request);
-        let url = self.url.clone();
-        let response = self
-            .sender
-            .send_request(request)
-            .await
-            .map_err(|source| failed(&url, source))?;
-        let response = read_answer(&url, response).await?;
+        let response = self.send(request).await?;
+        let response = read_answer(&self.url, response).await?;
         self.last_used = Instant::now();
         Ok(response)
+    }
+
+    async fn send(
+        &mut self,
+        mut request: Request<PeerBody>,
+    ) -> Result<Response<Incoming>, PeerError> {
+        address(&self.url, &mut request);
+        let mut source = match self.sender.send_request(request).await {
+            Ok(response) => {
+                self.is_new = false;
+                return Ok(response);
+            }
+            Err(source) => source,
+        };
+        // If the connection failed before it got the request, for example with a TLS alert, only its task has the cause.
+        if source.is_canceled()
+            && self.sender.is_closed()
+            && let Some(driver) = self.driver.take()
+            && let Ok(Err(cause)) = driver.await
+        {
+            source = cause;
+        }
+        Err(if self.is_new {
+            first_request_failed(&self.url, source)
+        } else {
+            failed(&self.url, source)
+        })
     }
 }
 
 impl Drop for Link {
     fn drop(&mut self) {
-        self.driver.abort();
+        if let Some(driver) = &self.driver {
+            driver.abort();
+        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
+use varve_rpc::DialDeadline;
 use varve_tls::ClientTls;
 
 use super::error::PeerError;
@@ -31,22 +32,19 @@ pub(crate) async fn dial(
         url: url.to_string(),
         source,
     };
-    let timed_out = |_| failed(io::ErrorKind::TimedOut.into());
-    let secured = if let Some(path) = url.socket() {
-        let stream = tokio::time::timeout(timeout, varve_rpc::connect_unix(&path)).await;
-        let stream = stream.map_err(timed_out)?.map_err(failed)?;
-        tokio::time::timeout(handshake_timeout, secure(url, tls, stream)).await
+    let deadline = DialDeadline::after(Some(timeout));
+    if let Some(path) = url.socket() {
+        let stream = deadline.limit("the connection attempt", varve_rpc::connect_unix(&path));
+        secure(url, tls, stream.await.map_err(failed)?, handshake_timeout).await
     } else {
-        let stream = tokio::time::timeout(timeout, tcp(url, from)).await;
-        let stream = stream.map_err(timed_out)?.map_err(failed)?;
-        tokio::time::timeout(handshake_timeout, secure(url, tls, stream)).await
-    };
-    secured.map_err(timed_out)?
+        let stream = tcp(url, from, deadline).await.map_err(failed)?;
+        secure(url, tls, stream, handshake_timeout).await
+    }
 }
 
-async fn tcp(url: &PeerUrl, from: Option<IpAddr>) -> io::Result<TcpStream> {
+async fn tcp(url: &PeerUrl, from: Option<IpAddr>, deadline: DialDeadline) -> io::Result<TcpStream> {
     let address = url.host_port().ok_or(io::ErrorKind::InvalidInput)?;
-    let stream = varve_rpc::connect_tcp(address, from).await?;
+    let stream = deadline.connect_tcp(address, from).await?;
     set_socket_options(&stream)?;
     Ok(stream)
 }
@@ -63,6 +61,7 @@ async fn secure<S: Io + 'static>(
     url: &PeerUrl,
     tls: Option<&ClientTls>,
     stream: S,
+    timeout: Duration,
 ) -> Result<Box<dyn Io>, PeerError> {
     if !url.is_tls() {
         return Ok(Box::new(stream));
@@ -71,8 +70,8 @@ async fn secure<S: Io + 'static>(
         url: url.to_string(),
     })?;
     let host = url.host_port().map_or("localhost", |(host, _)| host);
-    let secured = tls
-        .connect(host, stream)
+    let secured = DialDeadline::after(Some(timeout))
+        .limit("the TLS handshake", tls.connect(host, stream))
         .await
         .map_err(|source| PeerError::Dial {
             url: url.to_string(),

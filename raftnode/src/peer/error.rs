@@ -1,5 +1,6 @@
 //! Errors of the peer transport.
 use http::StatusCode;
+use varve_rpc::with_causes;
 use varve_tls::TlsError;
 
 use super::codec::DecodeError;
@@ -40,7 +41,7 @@ pub enum PeerError {
     #[error(transparent)]
     Tls(#[from] TlsError),
     /// An HTTP request failed.
-    #[error("{url}: {source}")]
+    #[error("{url}: {}", with_causes(.source))]
     Http {
         /// The URL.
         url: String,
@@ -99,5 +100,18 @@ pub enum PeerError {
         url: String,
         /// The cause.
         source: std::io::Error,
+    },
+    /// The peer closed a new TLS connection without a response. etcd and Varve do that, without an alert, if a
+    /// certificate is revoked or does not match the connecting address.
+    #[error(
+        "{url} closed a new TLS connection ({}); check whether its log shows that it rejected this member's certificate",
+        with_causes(.source)
+    )]
+    #[non_exhaustive]
+    ClosedAfterHandshake {
+        /// The URL.
+        url: String,
+        /// The underlying error.
+        source: hyper::Error,
     },
 }

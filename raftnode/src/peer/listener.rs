@@ -161,7 +161,9 @@ impl Server {
             return self.serve_http(stream, remote, Some(direct)).await;
         };
         // An IPv6 socket reports IPv4 clients as mapped addresses, which no certificate lists.
-        let handshake = tls.accept(stream, Some(remote.ip().to_canonical()));
+        let address = Some(remote.ip().to_canonical());
+        let resolve = |name: String| async move { varve_rpc::resolve(&name, 0).await };
+        let handshake = tls.accept_with_resolver(stream, address, resolve);
         match tokio::time::timeout(TLS_HANDSHAKE_TIMEOUT, handshake).await {
             Ok(Ok(stream)) => self.serve_http(Box::new(stream), remote, None).await,
             // A port check closes the connection without sending anything.

@@ -267,7 +267,7 @@ async fn wait_for_dns(a: &[String], b: &[String]) {
     let of_a = a.iter().filter(|url| can_match(url, &b));
     let of_b = b.iter().filter(|url| can_match(url, &a));
     let lookups = of_a.chain(of_b).map(async |url| {
-        while let Err(error) = tokio::net::lookup_host((url.host(), url.port())).await {
+        while let Err(error) = varve_rpc::resolve(url.host(), url.port()).await {
             tracing::warn!(%url, retry_interval = ?DNS_RETRY, %error, "failed to resolve URL Host");
             tokio::time::sleep(DNS_RETRY).await;
         }
@@ -302,10 +302,8 @@ async fn resolved(urls: &[String]) -> Option<BTreeSet<(&'static str, SocketAddr)
         let url = Url::parse(text)
             .ok()
             .filter(|url| !url.scheme().as_str().starts_with("unix"))?;
-        let mut addresses = tokio::net::lookup_host((url.host(), url.port()))
-            .await
-            .ok()?;
-        Some((url.scheme().as_str(), addresses.next()?))
+        let addresses = varve_rpc::resolve(url.host(), url.port()).await.ok()?;
+        Some((url.scheme().as_str(), *addresses.first()?))
     });
     join_all(resolving).await.into_iter().collect()
 }

@@ -27,6 +27,7 @@ fn verified(leaf_year: i32, ca_year: i32) -> Arc<Sessions> {
         .signed_by(&KeyPair::generate().unwrap(), &Issuer::new(ca, ca_key))
         .unwrap();
     let verifier = ClientVerifier {
+        checks: Arc::default(),
         is_name_hidden: false,
         roots: Arc::new(Roots {
             certificates: vec![root],

@@ -45,6 +45,8 @@ pub(crate) enum Rejection {
     NoNames(String),
     #[error("x509: signature check attempts limit reached while verifying certificate chain")]
     TooComplex,
+    #[error("client certificate authentication failed")]
+    NotAllowed,
 }
 
 impl Rejection {

@@ -66,7 +66,7 @@ pub(super) struct Task<S> {
     alive: Option<KeepaliveTimer>,
     heard: Instant,
     /// Told when the server has said how it wants to be spoken to.
-    greeted: Option<oneshot::Sender<()>>,
+    greeted: Option<oneshot::Sender<Result<(), String>>>,
     /// Why the connection is over, once it is.
     why: String,
 }
@@ -76,7 +76,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
         stream: S,
         inbox: Arc<Inbox>,
         keepalive: Option<Keepalive>,
-        greeted: oneshot::Sender<()>,
+        greeted: oneshot::Sender<Result<(), String>>,
     ) -> Self {
         let options = Options {
             stream_window_bytes: STREAM_WINDOW_BYTES,
@@ -226,7 +226,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
             && let Some(greeted) = self.greeted.take()
         {
             // Nobody waits if the dial was given up.
-            let _gone = greeted.send(());
+            drop(greeted.send(Ok(())));
         }
         if !self.wire.opens_later() {
             self.inbox
@@ -325,6 +325,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Task<S> {
 /// Ends all calls, also when the task's runtime ends before it.
 impl<S> Drop for Task<S> {
     fn drop(&mut self) {
+        if let Some(greeted) = self.greeted.take() {
+            drop(greeted.send(Err(self.why.clone())));
+        }
         let status = Status::unavailable(format!("error reading from server: {}", self.why));
         self.inbox.close(status.clone());
         let mut calls = Vec::new();

@@ -312,10 +312,10 @@ async fn whoever_does_not_speak_http2_is_no_server() {
     far.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n")
         .await
         .unwrap();
-    assert!(Connection::start(near, None).await.is_none());
+    Connection::start(near, None).await.unwrap_err();
     let (near, far) = duplex(1000);
     drop(far);
-    assert!(Connection::start(near, None).await.is_none());
+    assert_eq!(Connection::start(near, None).await.unwrap_err(), "EOF");
 }
 
 /// A client whose first connection breaks between a response and its trailers.

@@ -37,7 +37,7 @@ const EDGES: [(&str, Option<&[&str]>); 33] = [
             "raft", "wal", "snap", "vfs", "proto", "rpc", "tls", "v2store",
         ]),
     ),
-    ("archive", Some(&["proto", "vfs", "wal"])),
+    ("archive", Some(&["proto", "rpc", "vfs", "wal"])),
     ("client", Some(&["proto", "rpc", "tls", "wire"])),
     ("console", Some(&["client", "diagnosis"])),
     ("rpc", Some(&["proto", "tls", "wire"])),

@@ -1,8 +1,12 @@
 //! Adjustments to the HTTP client of `object_store`, which handles proxies and `SSL_CERT_FILE` itself.
+use std::net::SocketAddr;
+use std::sync::Arc;
+
 use async_trait::async_trait;
 use http::{StatusCode, header};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse, HttpService, ReqwestConnector,
+    DnsFuture, DnsResolver, HttpClient, HttpConnector, HttpError, HttpRequest, HttpResponse,
+    HttpService, ReqwestConnector,
 };
 use object_store::{Certificate, ClientConfigKey, ClientOptions, Error, Result};
 
@@ -11,7 +15,12 @@ pub(super) struct Connector;
 
 impl HttpConnector for Connector {
     fn connect(&self, options: &ClientOptions) -> Result<HttpClient> {
-        let mut options = options.clone();
+        let shuffles = options.get_config_value(&ClientConfigKey::RandomizeAddresses);
+        let shuffles = shuffles.unwrap_or_default().to_ascii_lowercase();
+        let resolver = SharedResolver {
+            shuffles: !matches!(&*shuffles, "0" | "false" | "off" | "no" | "n"),
+        };
+        let mut options = options.clone().with_dns_resolver(Arc::new(resolver));
         // Parallel downloads share the link, so the timeout limits stalls instead of whole transfers.
         if options
             .get_config_value(&ClientConfigKey::ReadTimeout)
@@ -37,6 +46,26 @@ impl HttpConnector for Connector {
             connector.connect(&options.with_config(ClientConfigKey::NoSystemCertificates, "true"))
         })?;
         Ok(HttpClient::new(LenientRanges(client)))
+    }
+}
+
+/// Lets a lookup outlive the connect timeout, which is no longer than the wait for a name server that is down.
+#[derive(Debug)]
+struct SharedResolver {
+    /// Spreads connections over a store's addresses, as the default resolver does.
+    shuffles: bool,
+}
+
+impl DnsResolver for SharedResolver {
+    fn resolve(&self, host: &str) -> DnsFuture {
+        let (host, shuffles) = (host.to_owned(), self.shuffles);
+        Box::pin(async move {
+            let mut addresses = varve_rpc::resolve(&host, 0).await?;
+            if shuffles {
+                fastrand::shuffle(&mut addresses);
+            }
+            Ok(addresses.iter().map(SocketAddr::ip).collect())
+        })
     }
 }
 

@@ -1,10 +1,11 @@
 //! Finds and verifies the endpoints that DNS SRV records list.
 use std::time::Duration;
 
+use varve_rpc::DialDeadline;
 use varve_rpc::dns::{self, Target};
 use varve_tls::TlsFiles;
 
-/// How long the handshake with a discovered member may take.
+/// Timeout for the handshakes with a discovered member, after its name is resolved.
 const HANDSHAKE: Duration = Duration::from_secs(5);
 
 /// The members that SRV records name; none without a domain. Unless `insecure`, only those that speak TLS with a
@@ -63,16 +64,21 @@ async fn validate(
     };
     let tls = files.client().map_err(|error| error.to_string())?;
     let tls = tls.with_protocols(&["h2"]);
+    let addresses = varve_rpc::resolve(&target.host, target.port).await;
+    let addresses = addresses.map_err(|error| error.to_string())?;
     let mut last = Ok(());
     for name in [domain, &target.host] {
         let handshake = async {
-            let stream = varve_rpc::connect_tcp(target.address(), None).await?;
-            tls.verify_server(name, stream).await
+            let deadline = DialDeadline::after(Some(HANDSHAKE));
+            let connecting = varve_rpc::connect_tcp(addresses.as_slice(), None);
+            let stream = deadline.limit("the TCP handshake", connecting).await?;
+            deadline
+                .limit("the TLS handshake", tls.verify_server(name, stream))
+                .await
         };
-        last = match tokio::time::timeout(HANDSHAKE, handshake).await {
-            Ok(Ok(())) => return Ok(()),
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_) => Err("TLS handshake timed out".to_owned()),
+        last = match handshake.await {
+            Ok(()) => return Ok(()),
+            Err(error) => Err(error.to_string()),
         };
     }
     last

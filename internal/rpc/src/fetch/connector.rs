@@ -17,9 +17,7 @@ use tokio::net::TcpStream;
 use tower_service::Service;
 use varve_tls::{ClientTls, TlsError, TlsFiles};
 
-use crate::DeadlineIo;
-use crate::Io;
-use crate::connect_tcp;
+use crate::{DeadlineIo, DialDeadline, Io};
 
 /// Longest head of a proxy's answer.
 const MAX_HEAD_BYTES: usize = 16 << 10;
@@ -78,6 +76,7 @@ impl Connector {
     }
 
     pub(super) async fn connect(self, uri: Uri) -> io::Result<Stream> {
+        let deadline = DialDeadline::after(self.dial_timeout);
         // `unix://host:port` names a socket in the working directory.
         let is_unix = self.via.is_none() && matches!(uri.scheme_str(), Some("unix" | "unixs"));
         let named_socket = uri.authority().filter(|_| is_unix);
@@ -87,22 +86,20 @@ impl Connector {
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let port = uri.port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let stream = if let Some(path) = self.unix_socket.or(named_socket) {
-            crate::Stream::other(crate::connect_unix(&path).await?)
+            let connecting = crate::connect_unix(&path);
+            crate::Stream::other(deadline.limit("the connection attempt", connecting).await?)
         } else {
-            let mut stream = match &self.via {
-                Some(proxy) => connect_tcp(&**proxy, None).await?,
-                None => connect_tcp((host, port), None).await?,
+            let target = match &self.via {
+                Some(proxy) => split_address(proxy)?,
+                None => (host, port),
             };
+            let mut stream = deadline.connect_tcp(target, None).await?;
             stream.set_nodelay(true)?;
             if self.via.is_some() && is_secure {
                 let authorization = self.proxy_authorization.as_ref();
-                tunnel(
-                    &mut stream,
-                    uri.host().unwrap_or_default(),
-                    port,
-                    authorization,
-                )
-                .await?;
+                let host = uri.host().unwrap_or_default();
+                let opening = tunnel(&mut stream, host, port, authorization);
+                deadline.limit("the proxy's CONNECT", opening).await?;
             }
             crate::Stream::Tcp(stream)
         };
@@ -112,7 +109,8 @@ impl Connector {
             let tls = self
                 .tls
                 .ok_or_else(|| io::Error::other("TLS is not configured for this https URL"))?;
-            let stream = tls.connect(host, stream).await?;
+            let handshake = tls.connect(host, stream);
+            let stream = deadline.limit("the TLS handshake", handshake).await?;
             let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
             certificates.extend(chain.iter().map(|der| der.to_vec()));
             Box::new(stream)
@@ -125,6 +123,16 @@ impl Connector {
             certificates,
         })
     }
+}
+
+fn split_address(address: &str) -> io::Result<(&str, u16)> {
+    let parts = address
+        .rsplit_once(':')
+        .and_then(|(host, port)| Some((host.trim_matches(['[', ']']), port.parse().ok()?)));
+    parts.ok_or_else(|| {
+        let text = format!("invalid proxy address {address:?}: expected HOST:PORT");
+        io::Error::new(io::ErrorKind::InvalidInput, text)
+    })
 }
 
 /// Asks an HTTP proxy for a way through.
@@ -171,18 +179,7 @@ impl Service<Uri> for Connector {
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connector = self.clone();
-        Box::pin(async move {
-            let limit = connector.dial_timeout;
-            let connecting = connector.connect(uri);
-            match limit {
-                None => connecting.await,
-                Some(limit) => match tokio::time::timeout(limit, connecting).await {
-                    Ok(connected) => connected,
-                    Err(_) => Err(io::ErrorKind::TimedOut.into()),
-                },
-            }
-        })
+        Box::pin(self.clone().connect(uri))
     }
 }
 

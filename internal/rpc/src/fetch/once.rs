@@ -20,7 +20,7 @@ pub enum FetchError {
     #[error(transparent)]
     Connect(#[from] io::Error),
     /// The server did not send a valid HTTP/1 response.
-    #[error(transparent)]
+    #[error("{}", crate::with_causes(.0))]
     Protocol(#[from] hyper::Error),
     /// The response body is too large.
     #[error("the response exceeds {} MiB", MAX_RESPONSE_BYTES >> 20)]

@@ -16,7 +16,9 @@ use varve_proto::raftpb::{Message, MessageType};
 use super::{StreamKind, StreamWriter};
 use crate::peer::Hex;
 use crate::peer::body::{PeerBody, empty};
-use crate::peer::client::{Driver, PeerClient, address, failed, read_answer, timed_out};
+use crate::peer::client::{
+    Driver, PeerClient, address, failed, first_request_failed, read_answer, timed_out,
+};
 use crate::peer::codec::{AppendDecoder, Frame, MessageDecoder};
 use crate::peer::error::PeerError;
 use crate::peer::headers::{
@@ -154,7 +156,7 @@ impl StreamReader {
         let response = drive
             .beside(sender.send_request(request))
             .await
-            .map_err(|source| failed(url, source))?;
+            .map_err(|source| first_request_failed(url, source))?;
         self.check_release(&response)?;
         if response.status() == StatusCode::OK {
             return Ok(Open {

@@ -8,7 +8,8 @@ use rcgen::{
 };
 use tempfile::TempDir;
 use varve_proto::raftpb::MessageType;
-use varve_raftnode::Transport as _;
+use varve_raftnode::{PeerClient, PeerTimings, Transport as _};
+use varve_testkit::TIMEOUT;
 use varve_tls::TlsFiles;
 
 use super::member::{Member, Options, Report, eventually, message, within};
@@ -273,6 +274,32 @@ async fn who_may_connect_can_be_narrowed() {
             "a revoked certificate"
         );
         assert!(check(revoking, &elsewhere).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_rejected_member_learns_that_its_certificate_is_the_cause() {
+    let authority = Authority::new();
+    let own = authority.issue("a", &local("a", 1));
+    let server = authority.issue("b", &local("b", 2));
+    let not_allowed = TlsFiles {
+        allowed_cns: vec!["b".to_owned()],
+        ..server.clone()
+    };
+    let revoked = TlsFiles {
+        crl: Some(authority.revoke(1, true)),
+        ..server
+    };
+    let client = PeerClient::new(Some(own.client().unwrap()), PeerTimings::new(TIMEOUT));
+    for (files, expected) in [
+        (not_allowed, "received fatal alert: BadCertificate"),
+        (revoked, "rejected this member's certificate"),
+    ] {
+        let peer = member(B, files).await;
+        let request = http::Request::new(bytes::Bytes::new());
+        let response = client.request(std::slice::from_ref(&peer.url), request, TIMEOUT);
+        let error = response.await.unwrap_err().to_string();
+        assert!(error.contains(expected), "{error}");
     }
 }
 

@@ -105,13 +105,12 @@ async fn own(
 }
 
 async fn resolve(host: &str, port: u16) -> Result<SocketAddr, String> {
-    let failed = |error: &dyn std::fmt::Display| format!("failed to resolve {host}: {error}");
-    let mut addresses = tokio::net::lookup_host((host, port))
-        .await
-        .map_err(|e| failed(&e))?;
-    addresses
-        .next()
-        .ok_or_else(|| failed(&"no addresses found"))
+    let addresses = varve_rpc::resolve(host, port).await;
+    let first = addresses
+        .map_err(|error| error.to_string())?
+        .into_iter()
+        .next();
+    first.ok_or_else(|| format!("failed to resolve {host}: no addresses found"))
 }
 
 #[cfg(test)]

@@ -168,6 +168,46 @@ fn a_first_start_waits_for_its_host_name() {
     );
 }
 
+/// Starts a cluster of two members that know each other as `hosts`, which `names` resolves to `addresses`.
+fn check_named_cluster(
+    dir: &Path,
+    names: &NameServer,
+    addresses: [Ipv4Addr; 2],
+    hosts: [String; 2],
+) {
+    let [first, second] = &hosts;
+    let how = [format!(
+        "--initial-cluster=d0=http://{first}:{PEER_PORT},d1=http://{second}:{PEER_PORT}"
+    )];
+    let members = [0, 1].map(|at| {
+        let mut command = names.command(&binary().path);
+        member(dir, at, addresses[at], &hosts[at], &mut command, &how)
+    });
+    for mut process in members {
+        process.wait_for("ready to serve client requests");
+    }
+}
+
+#[test]
+#[ignore = "needs root, to create a mount namespace"]
+fn members_connect_while_the_first_name_server_is_down() {
+    let (dir, addresses) = (scratch(), [own_address(), own_address()]);
+    let names = NameServer::start(dir.path(), addresses.to_vec(), &[]).unwrap();
+    // Longer than the members' dial timeout.
+    let _silent = names.add_silent_server(2);
+    check_named_cluster(dir.path(), &names, addresses, [0, 1].map(dns::host));
+}
+
+#[test]
+#[ignore = "needs root, to create a mount namespace"]
+fn members_connect_although_the_first_search_domain_is_refused() {
+    let (dir, addresses) = (scratch(), [own_address(), own_address()]);
+    let names = NameServer::start(dir.path(), addresses.to_vec(), &[]).unwrap();
+    names.configure(&format!("search {} {DOMAIN}", dns::REFUSED_DOMAIN));
+    let hosts = [0, 1].map(|at| dns::host(at).replace(&format!(".{DOMAIN}"), ""));
+    check_named_cluster(dir.path(), &names, addresses, hosts);
+}
+
 fn by_a_directory_of_the_v2_api(program: Program) {
     with_v2_member(program, by_a_directory);
 }

@@ -9,6 +9,8 @@ use std::sync::{Arc, Mutex};
 use crate::harness::own_address;
 
 pub(super) const DOMAIN: &str = "varve.test";
+/// Queries in this domain get the response code REFUSED.
+pub(super) const REFUSED_DOMAIN: &str = "refused.test";
 const A: u16 = 1;
 const SRV: u16 = 33;
 
@@ -130,8 +132,15 @@ fn answer(question: &[u8], hosts: &[Ipv4Addr], services: &[(String, u16)]) -> Ve
             }));
         }
     }
+    let code = if asked.ends_with(&encode(REFUSED_DOMAIN)) {
+        5
+    } else if exists {
+        0
+    } else {
+        3
+    };
     let mut answer = question[..2].to_vec();
-    answer.extend([0x81, if exists { 0x80 } else { 0x83 }, 0, 1, 0]);
+    answer.extend([0x81, 0x80 | code, 0, 1, 0]);
     answer.push(u8::try_from(records.len()).unwrap());
     answer.extend([0; 4]);
     answer.extend(&question[12..end + 4]);

@@ -81,12 +81,10 @@ fn proxies_reach_a_member_while_the_first_name_server_is_down() {
             .arg(format!("--endpoints={}:{CLIENT_PORT}", dns::host(0)));
         let mut proxy = Process::run(dir.path(), &mut program);
         proxy.wait_for(ready);
-        // The gateway resolves the member's name before the client's handshake can finish.
-        let config = Config {
-            dial_timeout: TIMEOUT,
-            ..Config::new([listen])
-        };
-        let client = Client::new(&config).unwrap().with_timeout(TIMEOUT);
+        // The client's dial timeout is shorter than a lookup.
+        let client = Client::new(&Config::new([listen]))
+            .unwrap()
+            .with_timeout(TIMEOUT);
         block_on(client.put("k", "v")).unwrap();
         if command == "grpc-proxy" {
             assert_eq!(ask(address, 23790, "GET", "/metrics", "").0, 200);
