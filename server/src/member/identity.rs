@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 use std::sync::OnceLock;
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -38,6 +39,8 @@ struct ConnectionClients {
 }
 
 const MAX_CLIENTS_PER_CONNECTION: usize = 64;
+/// The longest pause between two checks for an unknown token's login.
+const MAX_LOGIN_POLL: Duration = Duration::from_millis(100);
 
 impl Core {
     /// The client to charge for a call. Without a user, a certificate's name identifies it.
@@ -140,18 +143,9 @@ impl Core {
         match self.tokens() {
             TokenProvider::Simple => {
                 let (prefix, index) = simple_token::parse(token)?;
-                // A member that lags learns of the token when it has applied the log-in.
-                if !self.has_applied(index) {
-                    let applied = self.wait_applied(index);
-                    let patience = self.config().request_timeout();
-                    tokio::time::timeout(patience, applied).await.ok()?.ok()?;
-                }
-                // The index in a token is that of the entry before the login. Some etcd releases use the login's own,
-                // and then an idle cluster has no next entry to wait for.
-                let login = index.saturating_add(1);
-                if !self.has_applied(login) && self.auth().tokens().holder(prefix).is_none() {
+                if self.may_lack_login(prefix, index) {
                     // Boxed to keep every request's future small.
-                    Box::pin(self.wait_for_token_index(login)).await;
+                    Box::pin(self.wait_for_login(prefix, index)).await;
                 }
                 self.auth().tokens().holder(prefix)
             }
@@ -160,12 +154,36 @@ impl Core {
         }
     }
 
-    /// Waits until the entry at `index` is applied, this member is known to be up to date, or the request times out.
-    async fn wait_for_token_index(&self, index: u64) {
+    /// Whether a simple token is unknown, and its login could be an entry that is not applied yet.
+    fn may_lack_login(&self, prefix: &str, index: u64) -> bool {
+        // The index is that of the entry before the login, or in some etcd releases the login's own.
+        !self.has_applied(index.saturating_add(1)) && self.auth().tokens().holder(prefix).is_none()
+    }
+
+    /// Waits until a token's login is applied, this member is known to be up to date, or the request times out.
+    ///
+    /// The index alone cannot end the wait: a restore or a promotion starts a new log, which may never reach it.
+    async fn wait_for_login(&self, prefix: &str, index: u64) {
+        // Works without a quorum. It polls, because a waiter for an index that never comes would never be freed.
+        let applied = async {
+            let mut pause = Duration::from_millis(1);
+            while self.may_lack_login(prefix, index) {
+                tokio::time::sleep(pause).await;
+                pause = MAX_LOGIN_POLL.min(pause * 2);
+            }
+        };
+        // A login is committed before its token is issued, so a linearizable read covers it.
+        let up_to_date = async {
+            let read = self.linearizable_read().await;
+            if read.is_err_and(|status| status != Status::from(RpcError::Stopped)) {
+                std::future::pending::<()>().await;
+            }
+        };
         tokio::select! {
             biased;
-            _ = self.wait_applied(index) => {}
-            _ = self.linearizable_read() => {}
+            () = applied => {}
+            () = up_to_date => {}
+            () = tokio::time::sleep(self.config().request_timeout()) => {}
         }
     }
 

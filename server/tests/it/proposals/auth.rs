@@ -1,10 +1,15 @@
 //! Permissions, passwords and tokens that etcd members must treat alike.
+use std::io::Write as _;
+use std::net::TcpStream;
+
 use varve_proto::etcdserverpb::{AuthenticateResponse, InternalRaftRequest};
 use varve_proto::prost::Message as _;
 use varve_proto::rpc::Method;
+use varve_testkit::{Signal, TIMEOUT, wait_for};
 
 use super::{last_entry, replay, single};
-use crate::cluster::group::Group;
+use crate::cluster::group::{Group, varve};
+use crate::harness::CLIENT_PORT;
 use crate::preflight::expect;
 use crate::raw::{field, send};
 
@@ -107,6 +112,45 @@ fn a_token_has_the_index_that_the_clusters_release_expects() {
             (before + offset).to_string()
         );
     }
+}
+
+#[test]
+fn a_lagging_member_accepts_a_token_that_it_does_not_know_yet() {
+    let mut group = Group::new(vec![varve("3.7"), varve("3.7"), varve("3.7")]).unwrap();
+    group.flags = vec!["--bcrypt-cost=4".into()];
+    group.start_all();
+    let leader = group.leader();
+    enable(&group);
+    let lagging = (leader + 1) % 3;
+    group.ctl_flags.push("--user=root:pw".into());
+    group.ctl_at_last(&[lagging], &["get", "k"]);
+    group.seats[lagging].signal(Signal::STOP);
+    // A backlog before the login, so that the request arrives first.
+    for _ in 0..8 {
+        group.ctl_at_last(&[leader], &["put", "k", &"v".repeat(100_000)]);
+    }
+    let login = wait_for("a login", || {
+        send(
+            &group,
+            leader,
+            Method::Authenticate,
+            &[b"\x0a\x04root\x12\x02pw"],
+        )
+        .ok()
+    });
+    let token = AuthenticateResponse::decode(login).unwrap().token;
+    let mut socket = TcpStream::connect((group.seats[lagging].address, CLIENT_PORT)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+    let body = r#"{"key":"eA==","serializable":true}"#;
+    let headers = format!("Authorization: {token}\r\nContent-Length: {}", body.len());
+    write!(
+        socket,
+        "POST /v3/kv/range HTTP/1.0\r\n{headers}\r\n\r\n{body}"
+    )
+    .unwrap();
+    group.seats[lagging].signal(Signal::CONT);
+    let response = std::io::read_to_string(socket).unwrap();
+    assert_eq!(response.split(' ').nth(1), Some("200"), "{response}");
 }
 
 #[test]
