@@ -9,6 +9,12 @@ use super::failure::{Exit, Failure, TIMEOUT_HINT, words};
 use super::line::global::{Global, connect};
 use super::output::{Answer, Form, tell};
 
+const NO_ENDPOINT: &str = "failed to connect to any endpoint";
+/// The pause between two attempts to connect.
+const CONNECT_PAUSE: Duration = Duration::from_millis(100);
+/// The interval between the checks that a server is still reachable during a request without a timeout.
+const REACHABLE_INTERVAL: Duration = Duration::from_secs(1);
+
 /// The global flags, read.
 #[derive(Debug)]
 pub(crate) struct Context {
@@ -48,6 +54,65 @@ impl Context {
         Ok(connect(&config)?.with_timeout(self.global.command_timeout))
     }
 
+    /// Connects and logs in, within the dial timeout plus the command timeout. After a timeout, prints the cause.
+    pub(crate) async fn connect(&self, client: &Client) -> Result<(), Failure> {
+        let mut cause = None;
+        let attempts = async {
+            loop {
+                match client.connect().await {
+                    Err(error) if error.code() == Some(Code::Unavailable) => {
+                        cause = Some(error);
+                        tokio::time::sleep(CONNECT_PAUSE).await;
+                    }
+                    outcome => return outcome,
+                }
+            }
+        };
+        let timeout = self
+            .global
+            .dial_timeout
+            .saturating_add(self.global.command_timeout);
+        if let Ok(outcome) = tokio::time::timeout(timeout, Box::pin(attempts)).await {
+            return Ok(outcome?);
+        }
+        match cause {
+            Some(cause) => tell(format_args!("{NO_ENDPOINT}: {cause}"))?,
+            None => tell(format_args!("no response: {TIMEOUT_HINT}"))?,
+        }
+        Err(Failure::new(Exit::Connection, "context deadline exceeded"))
+    }
+
+    /// Starts a command that runs until it is stopped. Like etcdctl, it fails without a server only if it has to log in
+    /// as `user`.
+    pub(crate) async fn connect_or_wait(&self, client: &Client, user: &str) -> Result<(), Failure> {
+        match self.connect(client).await {
+            Err(_) if user.is_empty() => tell("waiting for a server"),
+            outcome => outcome,
+        }
+    }
+
+    /// Lets a request take as long as its server needs, but fails if no server is reachable.
+    pub(crate) async fn while_reachable<T>(
+        &self,
+        client: &Client,
+        request: impl Future<Output = Result<T, Error>>,
+    ) -> Result<T, Failure> {
+        self.connect(client).await?;
+        let unreachable = async {
+            loop {
+                tokio::time::sleep(REACHABLE_INTERVAL).await;
+                if let Err(failure) = self.connect(client).await {
+                    return failure;
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            response = request => checked(client, response),
+            failure = unreachable => Err(failure),
+        }
+    }
+
     /// What long work may take.
     pub(crate) fn long_timeout(&self) -> Option<Duration> {
         let given = Some(self.global.command_timeout);
@@ -75,7 +140,9 @@ impl Context {
         }
         let client = self.client()?;
         let request = MemberListRequest { linearizable: true };
-        let members = client.member_list(request).await.map_err(|error| {
+        let members = client.member_list(request).await;
+        report_unreachable(&client)?;
+        let members = members.map_err(|error| {
             let text = "failed to fetch endpoints from etcd cluster member list";
             Failure::new(Exit::Error, format!("{text}: {}", words(&error)))
         })?;
@@ -122,10 +189,16 @@ pub(crate) fn checked<T>(client: &Client, answer: Result<T, Error>) -> Result<T,
         Ok(answer) => return Ok(answer),
         Err(error) => error,
     };
-    if error.code() == Some(Code::DeadlineExceeded)
-        && let Some(reason) = client.unreachable()
-    {
-        tell(format_args!("failed to connect to any endpoint: {reason}"))?;
+    if error.code() == Some(Code::DeadlineExceeded) {
+        report_unreachable(client)?;
     }
     Err(error.into())
+}
+
+/// Prints the cause if the client's last request reached no server. etcdctl's error for that is only a timeout.
+pub(crate) fn report_unreachable(client: &Client) -> Result<(), Failure> {
+    match client.unreachable() {
+        Some(reason) => tell(format_args!("{NO_ENDPOINT}: {reason}")),
+        None => Ok(()),
+    }
 }

@@ -120,6 +120,118 @@ fn a_value_comes_back_as_it_was_at_a_time() {
     assert!(text.contains("failed to find the revision"), "{text}");
 }
 
+#[test]
+fn commands_report_a_dead_member_instead_of_hanging() {
+    use varve_testkit::{Process, TIMEOUT};
+
+    let dir = tempfile::tempdir().unwrap();
+    let endpoint = format!("unix://{}", dir.path().join("missing").display());
+    // Without an exit code, the command waits for a server, as etcdctl does.
+    let cases = [
+        ("snapshot save a.db", Some(5)),
+        ("snapshot save b.db --user=u:p", Some(5)),
+        ("txn", Some(2)),
+        ("lease keep-alive 1 --once", Some(2)),
+        ("lease keep-alive 1", Some(2)),
+        ("lease grant 5", Some(1)),
+        ("defrag", Some(1)),
+        ("get k --stream", Some(1)),
+        ("watch k --user=u:p", Some(2)),
+        ("lock l --user=u:p", Some(2)),
+        ("elect e v --user=u:p", Some(2)),
+        ("watch k", None),
+        ("lock l", None),
+    ];
+    std::fs::write(dir.path().join("input"), "\n\n\n").unwrap();
+    let processes = cases.map(|(line, _)| {
+        let mut shell = Command::new("sh");
+        shell
+            .args([
+                "-c",
+                &format!("exec \"$0\" --endpoints \"$1\" {line} < input"),
+            ])
+            .args([env!("CARGO_BIN_EXE_varvectl"), &endpoint])
+            .current_dir(dir.path());
+        Process::spawn(&mut shell, dir.path().join(format!("{line}.log"))).unwrap()
+    });
+    for ((line, code), mut process) in cases.into_iter().zip(processes) {
+        match code {
+            Some(_) => assert_eq!(process.wait(TIMEOUT).unwrap().code(), code, "{line}"),
+            None => process
+                .wait_for_output(TIMEOUT, "waiting for a server")
+                .unwrap(),
+        }
+        let output = process.output();
+        assert!(
+            output.contains("no such file or directory"),
+            "{line}: {output}"
+        );
+    }
+    assert!(!dir.path().join("a.db.part").exists());
+}
+
+#[test]
+fn snapshot_save_chooses_a_healthy_endpoint() {
+    use varve_client::proto::etcdserverpb::{AlarmRequest, AlarmType, alarm_request::AlarmAction};
+
+    let start = |token: &str| {
+        let builder = varve_server::Server::builder().temporary();
+        let server = builder
+            .flag("initial-cluster-token", token)
+            .start()
+            .unwrap();
+        server.wait_ready(varve_testkit::TIMEOUT).unwrap();
+        let endpoint = server.client_addr().unwrap().to_string();
+        (server, endpoint)
+    };
+    let ((_server, healthy), (_other, foreign)) = (start("a"), start("b"));
+    let dir = tempfile::tempdir().unwrap();
+    let save = |file: &str, endpoints: [&str; 2]| {
+        let (endpoint, path) = (endpoints.join(","), dir.path().join(file));
+        let timeouts = ["--dial-timeout=60s", "--command-timeout=60s"];
+        let mut command = Ctl { endpoint }.command(&timeouts);
+        let output = command
+            .args(["snapshot", "save"])
+            .arg(&path)
+            .output()
+            .unwrap();
+        assert_eq!(output.status.success(), path.exists());
+        (
+            output.status.code(),
+            String::from_utf8(output.stderr).unwrap(),
+        )
+    };
+
+    let (code, errors) = save("mixed", [&healthy, &foreign]);
+    assert!(
+        code == Some(5) && errors.contains("belongs to cluster"),
+        "{errors}"
+    );
+
+    // An invalid endpoint is skipped like an unreachable one, without the wait for a timeout.
+    let (code, errors) = save("second", ["ftp://x:y", &healthy]);
+    assert!(
+        code == Some(0) && errors.contains(&format!("Saving a snapshot of {healthy}")),
+        "{errors}"
+    );
+
+    let client = varve_client::Client::new(&varve_client::Config::new([&healthy])).unwrap();
+    let alarm = client.alarm(AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: 0,
+        alarm: AlarmType::Corrupt.into(),
+    });
+    tokio::runtime::Runtime::new()
+        .unwrap()
+        .block_on(alarm)
+        .unwrap();
+    let (code, errors) = save("corrupt", [&healthy, &healthy]);
+    assert!(
+        code == Some(5) && errors.contains("none is healthy"),
+        "{errors}"
+    );
+}
+
 /// Removes ` at about TIME` from the headings of `history`.
 fn without_times(history: &str) -> String {
     let lines = history

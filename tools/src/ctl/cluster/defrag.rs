@@ -7,7 +7,7 @@ use varve_client::proto::etcdserverpb::DefragmentRequest;
 use varve_syntax::format_duration;
 
 use super::offline::Offline;
-use crate::ctl::context::Context;
+use crate::ctl::context::{Context, report_unreachable};
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::line::global::Release;
 use crate::ctl::output::{say, tell};
@@ -35,7 +35,8 @@ impl Defrag {
         let mut failed = false;
         for endpoint in context.endpoints(self.cluster).await? {
             let started = Instant::now();
-            let answer = client.at(&endpoint)?.defragment(DefragmentRequest {}).await;
+            let member = client.at(&endpoint)?;
+            let answer = member.defragment(DefragmentRequest {}).await;
             let took = match context.form.release {
                 Release::V35 => String::new(),
                 Release::V36 => format!(". took {}", format_duration(started.elapsed())),
@@ -46,6 +47,7 @@ impl Defrag {
                 ))?,
                 Err(error) => {
                     failed = true;
+                    report_unreachable(&member)?;
                     let (what, why) = ("Failed to defragment etcd member", words(&error));
                     let dot = if took.is_empty() { "" } else { "." };
                     tell(format_args!("{what}[{endpoint}]{took}{dot} ({why})"))?;

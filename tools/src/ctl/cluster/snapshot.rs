@@ -1,5 +1,6 @@
 //! `snapshot save`: a member's whole database as a file.
 mod file;
+mod source;
 
 use std::path::{Path, PathBuf};
 
@@ -8,7 +9,7 @@ use varve_client::Client;
 
 use super::offline::Offline;
 use crate::console::Progress;
-use crate::ctl::context::{Context, checked};
+use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::line::global::Release;
 use crate::ctl::output::{say, tell};
@@ -26,6 +27,8 @@ pub(crate) struct Snapshot {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Save a snapshot of one member's database. Restore it with `varveutl snapshot restore`.
+    ///
+    /// With several endpoints, uses the first healthy voting member.
     Save {
         /// Path of the snapshot file to write.
         #[arg(value_name = "FILE", required = true, num_args = 1, action = clap::ArgAction::Set)]
@@ -80,18 +83,24 @@ impl Snapshot {
             ));
         };
         let interrupted = |text: String| Failure::new(Exit::Interrupted, text);
+        let as_interrupted = |failure| Failure {
+            code: Exit::Interrupted as u8,
+            ..failure
+        };
+        let mut client = context.patient_client()?;
         if context.global.endpoints.len() > 1 {
-            let endpoints = context.global.endpoints.join(" ");
-            let text = "snapshot must be requested to one selected node, not multiple";
-            return Err(interrupted(format!("{text} [{endpoints}]")));
+            let endpoint = source::choose(context).await.map_err(as_interrupted)?;
+            tell(format_args!("Saving a snapshot of {endpoint}"))?;
+            client = client.at(&endpoint)?;
         }
-        let client = context.patient_client()?;
+        // Outside the download's timeout, which would hide the cause.
+        context.connect(&client).await.map_err(as_interrupted)?;
         // Dropping the download on a signal removes the partial file.
         let saving = async {
             tokio::select! {
                 biased;
                 Ok(()) = turns::interrupted() => Err(interrupted("context canceled".to_owned())),
-                saved = save(&client, path) => saved,
+                saved = save(context, &client, path) => saved,
             }
         };
         let saved = match context.long_timeout() {
@@ -100,10 +109,7 @@ impl Snapshot {
                 .await
                 .unwrap_or_else(|_| Err(interrupted("context deadline exceeded".to_owned()))),
         };
-        let version = saved.map_err(|failure| Failure {
-            code: Exit::Interrupted as u8,
-            ..failure
-        })?;
+        let version = saved.map_err(as_interrupted)?;
         say(format_args!("Snapshot saved at {}", path.display()))?;
         if !version.is_empty() && context.form.release >= Release::V36 {
             say(format_args!("Server version {version}"))?;
@@ -113,9 +119,9 @@ impl Snapshot {
 }
 
 /// Writes the database to `path` and returns the version of its storage.
-async fn save(client: &Client, path: &Path) -> Result<String, Failure> {
+async fn save(context: &Context, client: &Client, path: &Path) -> Result<String, Failure> {
     let mut file = SnapshotFile::create(path)?;
-    let mut pieces = checked(client, client.snapshot().await)?;
+    let mut pieces = context.while_reachable(client, client.snapshot()).await?;
     let mut progress: Option<Progress> = None;
     let mut version = String::new();
     while let Some(piece) = pieces.next().await? {

@@ -6,7 +6,7 @@ use clap::Args;
 use varve_client::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_client::proto::etcdserverpb::{RangeRequest, RangeResponse, RangeStreamResponse};
 use varve_client::proto::prost::Message as _;
-use varve_client::{Client, Error, Method, range_prefix};
+use varve_client::{Client, Code, Error, Method, Status, range_prefix};
 
 use super::at_time::revision_at;
 use crate::ctl::context::{Context, checked};
@@ -138,9 +138,9 @@ impl Get {
         let client = context.client()?;
         let answer = if stream {
             let timeout = context.global.command_timeout;
-            tokio::time::timeout(timeout, range_stream(&client, &request))
-                .await
-                .map_err(|_| Failure::new(Exit::Error, "context deadline exceeded"))?
+            let answer = tokio::time::timeout(timeout, range_stream(&client, &request)).await;
+            let timed_out = Status::new(Code::DeadlineExceeded, "context deadline exceeded");
+            answer.unwrap_or(Err(timed_out.into()))
         } else {
             client.range(request).await
         };

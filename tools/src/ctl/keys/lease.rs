@@ -7,7 +7,7 @@ use varve_client::proto::etcdserverpb::{
 use varve_client::proto::prost::Message as _;
 use varve_client::{Client, Code, Error, Method};
 
-use crate::ctl::context::{Context, checked};
+use crate::ctl::context::{Context, checked, report_unreachable};
 use crate::ctl::failure::{Exit, Failure, words};
 use crate::ctl::output::{Answer, Format, say};
 use crate::flags::values;
@@ -100,6 +100,7 @@ async fn grant(context: &Context, args: &[String]) -> Result<(), Failure> {
     let ttl = values::int(ttl).map_err(|e| Failure::arguments(format_args!("bad TTL ({e})")))?;
     let client = context.client()?;
     let answer = client.lease_grant(LeaseGrantRequest { ttl, id: 0 }).await;
+    report_unreachable(&client)?;
     context.print(&Answer::LeaseGrant(answer.map_err(failed("grant"))?))
 }
 
@@ -107,6 +108,7 @@ async fn revoke(context: &Context, args: &[String]) -> Result<(), Failure> {
     let id = lease_id(args, "lease revoke command needs 1 argument")?;
     let client = context.client()?;
     let answer = client.lease_revoke(LeaseRevokeRequest { id }).await;
+    report_unreachable(&client)?;
     context.print(&Answer::LeaseRevoke(id, answer.map_err(failed("revoke"))?))
 }
 
@@ -123,6 +125,20 @@ async fn time_to_live(context: &Context, args: &[String], keys: bool) -> Result<
 async fn keep_alive(context: &Context, args: &[String], once: bool) -> Result<(), Failure> {
     let id = lease_id(args, "lease keep-alive command needs lease ID as argument")?;
     let client = context.client()?;
+    let connection_failure = |failure| Failure {
+        code: Exit::Connection as u8,
+        ..failure
+    };
+    if once {
+        let answer = context.while_reachable(&client, renew(&client, id)).await;
+        let answer = answer.map_err(connection_failure)?;
+        if answer.ttl <= 0 {
+            return Err(Failure::new(Exit::Connection, NOT_FOUND));
+        }
+        return context.print(&Answer::LeaseKeepAlive(answer));
+    }
+    // Otherwise an unreachable cluster would be reported as an expiry.
+    context.connect(&client).await?;
     let renew_once = async {
         let answer = renew(&client, id).await;
         let code = answer.as_ref().err().and_then(Error::code);
@@ -130,19 +146,11 @@ async fn keep_alive(context: &Context, args: &[String], once: bool) -> Result<()
             code,
             Some(Code::PermissionDenied | Code::Unauthenticated | Code::InvalidArgument)
         );
-        let answer = checked(&client, answer).map_err(|failure| Failure {
-            code: Exit::Connection as u8,
-            ..failure
-        });
-        (answer, is_denied)
+        (
+            checked(&client, answer).map_err(connection_failure),
+            is_denied,
+        )
     };
-    if once {
-        let answer = renew_once.await.0?;
-        if answer.ttl <= 0 {
-            return Err(Failure::new(Exit::Connection, NOT_FOUND));
-        }
-        return context.print(&Answer::LeaseKeepAlive(answer));
-    }
     let renew_until_gone = async {
         let mut kept = client.keep_alive(id);
         while let Ok(answer) = kept.next().await {

@@ -152,6 +152,12 @@ impl MakeMirror {
             reported: Instant::now(),
         };
         let source = context.patient_client()?;
+        context
+            .connect_or_wait(&source, &context.global.user)
+            .await?;
+        context
+            .connect_or_wait(&destination.client, &self.dest_user)
+            .await?;
         let first = match self.rev {
             2.. => self.rev,
             _ => copy(&source, self.prefix.as_bytes(), &mut destination).await? + 1,

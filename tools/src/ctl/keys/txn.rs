@@ -58,14 +58,14 @@ impl Txn {
         let failure = read_block(&mut input, request)?;
         drop(input);
         let client = context.patient_client()?;
-        let answer = client
-            .txn(TxnRequest {
-                compare,
-                success,
-                failure,
-            })
-            .await;
-        context.show(&client, answer, Answer::Txn)
+        let request = client.txn(TxnRequest {
+            compare,
+            success,
+            failure,
+        });
+        context.print(&Answer::Txn(
+            context.while_reachable(&client, request).await?,
+        ))
     }
 }
 

@@ -49,14 +49,18 @@ impl Watch {
         ends_with_dashes: bool,
     ) -> Result<(), Failure> {
         let from_environment = Range::from_environment()?;
-        let client = context.patient_client()?.requiring_leader();
+        let client = context.patient_client()?;
+        let connected = context.connect_or_wait(&client, &context.global.user);
+        let client = client.clone().requiring_leader();
         if self.interactive {
+            connected.await?;
             return interactive::run(&client, context.form, from_environment).await;
         }
         if ends_with_dashes {
             return Err(Failure::arguments(arguments::NO_COMMAND));
         }
         let (request, handler) = self.request(from_environment.as_ref())?;
+        connected.await?;
         follow(&client, context.form, request, &handler).await?;
         let text = "watch is canceled by the server";
         Err(Failure::new(Exit::Interrupted, text))

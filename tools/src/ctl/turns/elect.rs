@@ -38,6 +38,9 @@ impl Elect {
             _ => {}
         }
         let client = context.patient_client()?;
+        context
+            .connect_or_wait(&client, &context.global.user)
+            .await?;
         let session = checked(&client, Session::new(&client, SESSION_TTL).await)?;
         let election = Election::new(&session, name);
         let outcome = match proposal {

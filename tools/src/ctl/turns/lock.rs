@@ -32,6 +32,9 @@ impl Lock {
             ));
         };
         let client = context.patient_client()?;
+        context
+            .connect_or_wait(&client, &context.global.user)
+            .await?;
         let ttl = if self.ttl > 0 { self.ttl } else { SESSION_TTL };
         let session = checked(&client, Session::new(&client, ttl).await)?;
         let mutex = Mutex::new(&session, name.clone().into_vec());

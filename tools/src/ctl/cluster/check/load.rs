@@ -73,10 +73,8 @@ pub(super) async fn clean_up(
     prefix: &str,
 ) -> Result<(), Failure> {
     let client = context.patient_client()?;
-    let deleted = checked(
-        &client,
-        client.delete_range(delete_prefix(prefix.to_owned())).await,
-    )?;
+    let deletion = client.delete_range(delete_prefix(prefix.to_owned()));
+    let deleted = context.while_reachable(&client, deletion).await?;
     if common.auto_compact {
         let revision = deleted.header.map_or(0, |header| header.revision);
         say(format_args!("Compacting with revision {revision}"))?;
@@ -84,14 +82,17 @@ pub(super) async fn clean_up(
             revision,
             physical: true,
         };
-        checked(&client, client.compact(request).await)?;
+        context
+            .while_reachable(&client, client.compact(request))
+            .await?;
         say(format_args!("Compacted with revision {revision}"))?;
     }
     if common.auto_defrag {
         for endpoint in &context.global.endpoints {
             say(format_args!("Defragmenting {endpoint:?}"))?;
             let member = client.at(endpoint)?;
-            checked(&member, member.defragment(DefragmentRequest {}).await)?;
+            let request = member.defragment(DefragmentRequest {});
+            context.while_reachable(&member, request).await?;
             say(format_args!("Defragmented {endpoint:?}"))?;
         }
     }
