@@ -3,7 +3,7 @@
 //! The test plays the other member of a cluster, using plain rustls so that it can present
 //! certificates that `varve-tls` would refuse to load.
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
@@ -76,13 +76,18 @@ fn identity(dir: &Path, key: &str) -> Arc<SingleCertAndKey> {
     Arc::new(CertifiedKey::new(chain.map(Result::unwrap).collect(), key).into())
 }
 
-fn accepted_as_server(dir: &Path, socket: TcpStream) -> bool {
+/// Returns `true` if the member sends a request, and `false` if the handshake fails with an alert. A connection that just
+/// ends has no verdict: the member's first dial times out after a second, which a loaded machine can exceed.
+fn accepted_as_server(dir: &Path, socket: TcpStream) -> Option<bool> {
     let config = ServerConfig::builder()
         .with_no_client_auth()
         .with_cert_resolver(identity(dir, "leaf.key"));
     socket.set_read_timeout(TIMEOUT).unwrap();
     let mut stream = StreamOwned::new(ServerConnection::new(Arc::new(config)).unwrap(), socket);
-    stream.read_exact(&mut [0; 3]).is_ok()
+    match stream.read_exact(&mut [0; 3]) {
+        Ok(()) => Some(true),
+        Err(error) => (error.kind() == ErrorKind::InvalidData).then_some(false),
+    }
 }
 
 fn accepted_as_client(
@@ -122,10 +127,11 @@ fn chain_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) ->
     );
     let mut process = spawn(program, dir, address, &flags);
     let accept = || listener.accept().ok();
-    let Some((socket, _)) = wait(&mut process, accept) else {
+    let verdict =
+        || std::iter::from_fn(accept).find_map(|(socket, _)| accepted_as_server(dir, socket));
+    let Some(server) = wait(&mut process, verdict) else {
         return "failed to start";
     };
-    let server = accepted_as_server(dir, socket);
     // The peer port can drop a connection until the bootstrap checks have finished.
     let has_started = || {
         drop(accept());
