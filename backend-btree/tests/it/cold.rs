@@ -62,7 +62,7 @@ fn a_first_get_loads_few_checksums() {
             .unwrap()
     };
     let db = open();
-    db.commit(&revisions(0, ROWS / 2, 800)).unwrap();
+    db.commit(&revisions(0, 2 * ROWS, 800)).unwrap();
     db.close().unwrap();
     drop(db);
     // The tree is mapped, so only checksums are loaded with read calls.
@@ -75,7 +75,7 @@ fn a_first_get_loads_few_checksums() {
     let snapshot = db.btree_snapshot();
     assert!(snapshot.get(KEY, &revision(0)).unwrap().is_some());
     let before = bytes_read();
-    assert!(snapshot.get(KEY, &revision(ROWS / 4)).unwrap().is_some());
+    assert!(snapshot.get(KEY, &revision(ROWS)).unwrap().is_some());
     let bytes = bytes_read() - before;
     assert!((2 << 10..10 << 10).contains(&bytes), "{bytes}");
 }
