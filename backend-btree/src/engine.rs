@@ -110,6 +110,8 @@ struct Writer {
     /// The list of free pages beside a closed file.
     free_list: HintFile,
     checksums: Option<ChecksumFile>,
+    /// A standalone file's newest meta page has no token or is in the wrong slot, so the next commit could not be recovered.
+    needs_meta: bool,
 }
 
 impl BtreeEngine {
@@ -177,9 +179,14 @@ impl BtreeEngine {
                 _ => space::walk(&pages, &meta, options.freelist_type)?,
             },
         };
+        let (mut needs_meta, mut previous_high_water) = (false, meta.high_water);
         if let Some(log) = log.filter(|_| is_standalone && !options.read_only) {
             recovery::repair_meta(&*file, path, &meta, log)?;
             checksums.drop_interrupted_commit()?;
+            let other = recovery::other_meta(&*file, path, &meta)?;
+            // An export has its newest meta page first, whatever its transaction ID.
+            needs_meta = log.token == 0 || other.is_some_and(|other| other.txid == meta.txid);
+            previous_high_water = other.map_or(meta.high_water, |other| other.high_water);
         }
         pages.generations = is_standalone.then(|| Generations::new(meta.txid));
         let (live, free_pages) = match &unread_space {
@@ -211,11 +218,12 @@ impl BtreeEngine {
                 free: space.free,
                 failure: None,
                 freelist_page: space.freelist_page,
-                previous_high_water: meta.high_water,
+                previous_high_water,
                 search_below: None,
                 buffer: Vec::new(),
                 free_list,
                 checksums: log.map(|_| checksums),
+                needs_meta,
             }),
         })
     }

@@ -19,11 +19,16 @@ pub(super) fn log_ref(file: &dyn File, meta: &Meta, path: &Path) -> Result<LogRe
     Ok(LogRef::decode(&bytes))
 }
 
-fn has_meta(file: &dyn File, path: &Path, offset: u64) -> Result<bool> {
+fn read_meta(file: &dyn File, path: &Path, offset: u64) -> Result<Option<Meta>> {
     let mut page = [0; META_LEN];
     let read = file.read_exact_at(&mut page, offset);
     read.map_err(|error| Error::io("read", path, error))?;
-    Ok(Meta::decode(&page).is_ok())
+    Ok(Meta::decode(&page).ok())
+}
+
+/// The meta page that the commit after `meta` overwrites, if it is valid.
+pub(super) fn other_meta(file: &dyn File, path: &Path, meta: &Meta) -> Result<Option<Meta>> {
+    read_meta(file, path, (1 - meta.slot()) * u64::from(meta.page_size))
 }
 
 /// Advances `opened` by one commit if the other meta page is invalid and has a copy. Returns the resulting commit's reference.
@@ -34,8 +39,7 @@ pub(super) fn recover_meta(
     checksums: &ChecksumFile,
 ) -> Result<LogRef> {
     let stored = log_ref(&*opened.file, &opened.meta, path)?;
-    let other = (1 - opened.meta.slot()) * u64::from(opened.meta.page_size);
-    if stored.token == 0 || has_meta(&*opened.file, path, other)? {
+    if stored.token == 0 || other_meta(&*opened.file, path, &opened.meta)?.is_some() {
         return Ok(stored);
     }
     let Some((meta, token)) = checksums.commit_after(&opened.meta, stored)? else {
@@ -52,7 +56,7 @@ pub(super) fn repair_meta(file: &dyn File, path: &Path, meta: &Meta, log: LogRef
     for txid in [meta.txid, meta.txid.saturating_sub(1)] {
         let meta = Meta { txid, ..*meta };
         let offset = meta.slot() * u64::from(meta.page_size);
-        if log.token != 0 && !has_meta(file, path, offset)? {
+        if log.token != 0 && read_meta(file, path, offset)?.is_none() {
             let page = [&meta.encode(meta.slot())[..], &log.encode()].concat();
             let written = file.write_all_at(&page, offset);
             let synced = written.and_then(|()| file.sync_data());

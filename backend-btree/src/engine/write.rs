@@ -41,6 +41,9 @@ impl BtreeEngine {
     /// Commits a batch, together with a bounded number of moved and repacked nodes. Also merges the branches with a single
     /// child that opening has found.
     pub(super) fn commit_batch(&self, writer: &mut Writer, batch: &Batch) -> Result<()> {
+        if writer.needs_meta {
+            self.commit_meta(writer)?;
+        }
         self.read_space(writer)?;
         let state = self.registry.newest();
         let mut rewrites = self.pick_moves(&state, writer);
@@ -159,6 +162,7 @@ impl BtreeEngine {
                 return Err(error);
             }
             prepared => prepared.and_then(|(meta, log)| {
+                writer.needs_meta = is_standalone && log.token == 0;
                 let written = tx.out.checksums.as_deref().unwrap_or_default();
                 Ok((meta, self.finish(&state, &meta, log, written)?))
             }),

@@ -1,5 +1,5 @@
 //! A standalone file survives the loss of either meta page, also after a crash.
-use varve_backend::{Engine, Result};
+use varve_backend::{Engine, Result, Stamp};
 use varve_backend_btree::BtreeEngine;
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
 
@@ -162,4 +162,67 @@ fn a_copy_from_a_newer_version_of_the_file_is_not_written() {
     assert!(open(&fs).unwrap_err().is_corruption());
     fs.remove_file("/db.sums".as_ref()).unwrap();
     assert_eq!(rows(&fs), 20);
+}
+
+#[test]
+fn the_first_commit_to_a_file_without_tokens_has_a_copy() {
+    let fs = SimFs::new();
+    let plain = BtreeEngine::open(fs.shared(), "/db", small_pages()).unwrap();
+    plain.commit(&revisions(0, 10, 60)).unwrap();
+    drop(plain);
+    let db = open(&fs).unwrap();
+    db.commit(&revisions(10, 20, 60)).unwrap();
+    for slot in 0..2 {
+        assert_eq!(rows(&without_meta(&fs, slot)), 20);
+    }
+}
+
+#[test]
+fn the_first_commit_to_a_stamped_checkpoint_has_a_copy() {
+    // One of these has an odd transaction ID.
+    for commits in 1..3 {
+        let fs = SimFs::new();
+        let source = BtreeEngine::open_standalone(fs.shared(), "/db", small_pages()).unwrap();
+        for _ in 0..commits {
+            let mut batch = revisions(0, 10, 60);
+            batch.set_stamp(Stamp::from_array([1]));
+            source.commit(&batch).unwrap();
+        }
+        source.checkpoint("/copy".as_ref()).unwrap();
+        drop(source);
+        for (from, to) in [("/copy/db", "/db"), ("/copy/db.sums", "/db.sums")] {
+            fs.rename(from.as_ref(), to.as_ref()).unwrap();
+        }
+        fs.sync_everything();
+        let db = open(&fs).unwrap();
+        db.commit(&revisions(10, 20, 60)).unwrap();
+        for slot in 0..2 {
+            assert_eq!(rows(&without_meta(&fs, slot)), 20);
+        }
+    }
+}
+
+#[test]
+fn a_failed_commit_after_opening_keeps_the_pages_of_the_older_meta_page() {
+    let fs = SimFs::new();
+    let db = open(&fs).unwrap();
+    db.commit(&revisions(0, 10, 60)).unwrap();
+    db.commit(&revisions(10, 11, 20_000)).unwrap();
+    // Stop at the first commit that lowers the high-water mark.
+    loop {
+        let before = db.sizes().total_bytes;
+        db.commit(&revisions(10, 11, 60)).unwrap();
+        if db.sizes().total_bytes < before {
+            break;
+        }
+    }
+    let fs = fs.crash_image(CrashRule::KeepAll, 0);
+    let db = open(&fs).unwrap();
+    fs.limit_space(Some(fs.used_bytes()));
+    let error = db.commit(&revisions(11, 12, 200_000)).unwrap_err();
+    assert!(error.is_shortage(), "{error}");
+    fs.sync_everything();
+    for slot in 0..2 {
+        assert_eq!(rows(&without_meta(&fs, slot)), 11);
+    }
 }
