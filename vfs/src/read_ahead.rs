@@ -21,7 +21,7 @@ pub fn disable_read_ahead(file: &dyn File) {
     let _ = file;
 }
 
-/// Replaces the kernel's read-ahead: it loads a block of the file after many consecutive reads in it.
+/// Replaces the kernel's read-ahead: after many consecutive reads in a block of the file, it loads that and the next one.
 #[doc(hidden)]
 #[derive(Debug, Default)]
 pub struct ReadAhead {
@@ -42,8 +42,10 @@ impl ReadAhead {
             #[cfg(target_os = "linux")]
             if let Some(real) = file.as_real() {
                 let len = std::num::NonZeroU64::new(BLOCK_BYTES);
-                let _only_advice =
-                    rustix::fs::fadvise(real, start, len, rustix::fs::Advice::WillNeed);
+                for start in [start, start + BLOCK_BYTES] {
+                    let _only_advice =
+                        rustix::fs::fadvise(real, start, len, rustix::fs::Advice::WillNeed);
+                }
             }
             #[cfg(not(target_os = "linux"))]
             let _ = (file, start);
