@@ -89,6 +89,7 @@ impl Probe for CoreProbe {
             rates: core.admission().rates.usage(tokio::time::Instant::now()),
             quotas: core.admission().prefixes.usage(core.store()),
             store: store_sample(core),
+            v2: core.config().enable_v2.then(|| core.v2().read().stats()),
         }
     }
 

@@ -6,7 +6,7 @@
 //!
 //! # Invariants
 //! 1. A metric is registered only if something feeds it: an absent series is honest, a constant zero
-//!    is not. Counters of etcd's that cannot move here yet are not listed.
+//!    is not. `docs/guide/src/metrics.md` lists etcd's metrics that are absent.
 //! 2. Recording never blocks, and takes no lock on the path of a request that is in time.
 
 mod archive;
@@ -15,9 +15,11 @@ mod faults;
 mod limits;
 mod network;
 mod sample;
+mod scrapes;
 mod series;
 mod since_37;
 mod slow;
+mod v2;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -36,10 +38,12 @@ use faults::Faults;
 use limits::{AdmissionMetrics, QuotaMetrics};
 pub(crate) use limits::{AuditMetrics, Limit, LimitUsage};
 pub(crate) use sample::{AlarmSample, Sample, StoreSample};
+use scrapes::Scrapes;
 use series::{Disk, Server, Store};
 use since_37::Since37;
 pub(crate) use since_37::WatchSent;
 use slow::SlowRequests;
+use v2::V2Metrics;
 
 /// Handles of every series of this member.
 #[derive(Debug)]
@@ -51,6 +55,8 @@ pub(crate) struct Metrics {
     grpc: GrpcMetrics,
     process: ProcessMetrics,
     since_37: Option<Since37>,
+    v2: Option<V2Metrics>,
+    scrapes: Scrapes,
     archive: Option<Archive>,
     certificates: Certificates,
     slow: SlowRequests,
@@ -72,6 +78,8 @@ impl Metrics {
             grpc: GrpcMetrics::new(&registrar, config.metrics == MetricsLevel::Extensive),
             process: ProcessMetrics::new(&registrar),
             since_37: (config.compat >= CompatVersion::V37).then(|| Since37::new(&registrar)),
+            v2: config.enable_v2.then(|| V2Metrics::new(&registrar)),
+            scrapes: Scrapes::new(&registrar),
             archive: config.archive.as_ref().map(|_| Archive::new(&registrar)),
             certificates: Certificates::new(config),
             faults: Faults::new(&registrar, config),
@@ -97,6 +105,14 @@ impl Metrics {
     /// Per-method series of the gRPC server.
     pub(crate) fn grpc(&self) -> &GrpcMetrics {
         &self.grpc
+    }
+
+    pub(crate) fn v2(&self) -> Option<&V2Metrics> {
+        self.v2.as_ref()
+    }
+
+    pub(crate) fn scrapes(&self) -> &Scrapes {
+        &self.scrapes
     }
 
     pub(crate) fn faults(&self) -> &Faults {
@@ -138,6 +154,9 @@ impl Metrics {
         self.server.sample(sample);
         self.store.sample(&sample.store);
         self.process.refresh();
+        if let (Some(v2), Some(stats)) = (&self.v2, &sample.v2) {
+            v2.sample(stats);
+        }
         if let Some(archive) = &self.archive {
             archive.refresh();
         }

@@ -158,7 +158,7 @@ impl<P: Probe> Operations<P> {
     }
 
     fn metrics(&self) -> Response<Bytes> {
-        match self.metrics_text() {
+        match self.metrics.scrapes().count(|| self.metrics_text()) {
             Ok(text) => response::body(
                 StatusCode::OK,
                 "text/plain; version=0.0.4; charset=utf-8",

@@ -24,7 +24,7 @@ pub(super) async fn answer(api: &V2Api, asked: &Asked) -> Result<Answer, Answer>
 }
 
 async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
-    let method = asked.method();
+    let (method, began) = (asked.method(), Instant::now());
     let keys = KeysRequest::parse(
         method.as_str(),
         asked.path().strip_prefix("/v2/keys").unwrap_or_default(),
@@ -71,7 +71,16 @@ async fn carry_out(api: &V2Api, asked: &Asked) -> Result<Answer, Answer> {
     if request.wait && request.method == "GET" {
         return wait(api, &keys);
     }
+    let metrics = api.core.metrics().v2();
+    if let Some(metrics) = metrics {
+        metrics.received(request);
+    }
     let result = api.core.v2_request(&mut work, request.clone()).await;
+    match (metrics, &result) {
+        (Some(metrics), Ok(_)) => metrics.succeeded(request, began.elapsed()),
+        (Some(metrics), Err(error)) => metrics.failed(request, error),
+        (None, _) => {}
+    }
     let event = result.as_deref().map_err(Answer::error)?;
     let answer = keys.answer(Ok(event));
     work.response_bytes = answer.body.len();
@@ -89,6 +98,12 @@ fn wait(api: &V2Api, keys: &KeysRequest) -> Result<Answer, Answer> {
         since: request.since,
     };
     let watcher = api.core.v2().read().watch(&request.path, options);
+    if let Some(metrics) = api.core.metrics().v2() {
+        metrics.watch_requested();
+        if let Err(error) = &watcher {
+            metrics.failed(request, error);
+        }
+    }
     let watcher = watcher.map_err(|error| Answer::error(&error))?;
     let index = watcher.start_index();
     let events = watch::events(&api.core, watcher);

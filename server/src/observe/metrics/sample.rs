@@ -31,6 +31,8 @@ pub(crate) struct Sample {
     pub(crate) rates: Vec<LimitUsage>,
     pub(crate) quotas: Vec<LimitUsage>,
     pub(crate) store: StoreSample,
+    /// With `--enable-v2`.
+    pub(crate) v2: Option<varve_v2store::Stats>,
 }
 
 /// One active alarm.
