@@ -2,6 +2,49 @@
 groups:
   - name: varve
     rules:
+      # The first three rules assume one job per cluster in each namespace. A target is a member if it exported etcd's
+      # metrics in the last week, or if its job or container is named varve.
+      - alert: VarveMemberDown
+        expr: >-
+          up == 0 and on(job, namespace, instance)
+          (last_over_time(etcd_server_has_leader[1w]) or up{job="varve"} or up{container="varve"})
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "Member {{ $labels.instance }} is down or does not respond to scrapes"
+          action: "Restart or replace it before another member fails. varvectl doctor shows whether it still serves requests."
+      - alert: VarveClusterDown
+        # Deleted pods have no `up` series. They count for an hour, so that an uninstalled cluster stops alerting.
+        expr: >-
+          group by(job, namespace) (last_over_time(etcd_server_has_leader[1h]) or up == 0 and on(job, namespace, instance)
+          (last_over_time(etcd_server_has_leader[1w]) or up{job="varve"} or up{container="varve"}))
+          unless on(job, namespace) etcd_server_has_leader
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "No member of {{ $labels.job }} responds"
+          action: "Read the members' logs, and check the network between them and Prometheus."
+      - alert: VarvePeerUnreachable
+        # Also covers members that are not scraped. In a one-way partition, a peer can alternate between active and inactive.
+        expr: >-
+          count by(job, namespace, Remote) (etcd_network_known_peers
+          unless on(job, namespace, instance, Remote) label_replace(etcd_server_id, "Remote", "$1", "server_id", "(.*)")
+          unless (etcd_network_active_peers > 0 unless increase(etcd_network_disconnected_peers_total[2m]) > 0))
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} members of {{ $labels.job }} have no stable connection to member {{ $labels.Remote }}"
+          action: "varvectl member list shows its name and peer URL. Check that it runs, and that this URL is reachable."
+      - alert: VarveWritesStalled
+        # If a quorum's disks hang, the leader stays, and no fsync finishes to be measured.
+        expr: >-
+          (etcd_server_proposals_pending > 0 or increase(etcd_server_proposals_failed_total[2m]) > 0)
+          and rate(etcd_server_proposals_applied_total[2m]) == 0 and etcd_server_has_leader == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Member {{ $labels.instance }} has a leader, but completes no writes"
+          action: "Check the members' disks. Their logs report stalled WAL writes."
       - alert: VarveNoLeader
         expr: etcd_server_has_leader == 0
         for: 1m
@@ -115,6 +158,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has not finished verifying its database in time"
           action: "Look for read errors in the log and in dmesg."
+      - alert: VarveOverloaded
+        expr: avg_over_time(varve_admission_queued[5m]) > 10
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Requests on {{ $labels.instance }} keep waiting for admission"
+          action: "Run varvectl load to find the busiest client. Slow it down, or set --user-rate-limit."
       - alert: VarveClientsWait
         expr: varve_client_waiting_calls > 0
         for: 5m

@@ -20,8 +20,56 @@ const MINUTES: u64 = 240;
 /// A series, and its value by minute.
 type Series = (&'static str, fn(u64) -> u64);
 
+/// The value of a series in a minute without a sample.
+const ABSENT: u64 = u64::MAX;
+
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 18] = [
+const SERIES: [Series; 32] = [
+    // Scrapes fail during a restart in minute 10, and from minute 20 to 99. In minute 150, the pod is deleted.
+    ("up{job=\"pods\",instance=\"a\"}", |minute| match minute {
+        10 | 20..100 => 0,
+        150.. => ABSENT,
+        _ => 1,
+    }),
+    (
+        "etcd_server_has_leader{job=\"pods\",instance=\"a\"}",
+        |minute| match minute {
+            10 | 20..100 | 150.. => ABSENT,
+            _ => 1,
+        },
+    ),
+    ("up{job=\"other\",instance=\"b\"}", |_| 0),
+    // This member was never scraped.
+    ("up{job=\"new\",container=\"varve\"}", |minute| {
+        if minute < 230 { ABSENT } else { 0 }
+    }),
+    // Peer 2 restarts in minute 10, is down from minute 20, flaps from minute 60 and is removed in minute 100.
+    ("etcd_server_id{server_id=\"1\"}", |_| 1),
+    ("etcd_network_known_peers{Local=\"1\",Remote=\"1\"}", |_| 1),
+    (
+        "etcd_network_known_peers{Local=\"1\",Remote=\"2\"}",
+        |minute| if minute < 100 { 1 } else { ABSENT },
+    ),
+    (
+        "etcd_network_active_peers{Local=\"1\",Remote=\"2\"}",
+        |minute| u64::from(!matches!(minute, 10 | 20..40 | 100..)),
+    ),
+    (
+        "etcd_network_disconnected_peers_total{Local=\"1\",Remote=\"2\"}",
+        |minute| u64::from(minute >= 10) + u64::from(minute >= 20) + minute.clamp(60, 80) - 60,
+    ),
+    // Writes stall from minute 20, and the member is idle from minute 40.
+    ("etcd_server_has_leader", |_| 1),
+    ("etcd_server_proposals_pending", |minute| {
+        u64::from(minute < 40)
+    }),
+    ("etcd_server_proposals_applied_total", |minute| {
+        minute.min(20)
+    }),
+    ("etcd_server_proposals_failed_total", |minute| {
+        minute.clamp(60, 80) - 60
+    }),
+    ("varve_admission_queued", burst_then_flood),
     ("etcd_server_is_learner", |minute| u64::from(minute < 100)),
     ("etcd_server_is_leader", |minute| u64::from(minute >= 120)),
     ("varve_server_leader_priority", |minute| {
@@ -87,7 +135,20 @@ const SERIES: [Series; 18] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 12] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 17] = [
+    (
+        "VarveMemberDown",
+        &[24, 99, 235],
+        &[9, 10, 13, 21, 101, 160],
+    ),
+    (
+        "VarveClusterDown",
+        &[27, 99, 160, 205, 235],
+        &[9, 10, 12, 101, 215],
+    ),
+    ("VarvePeerUnreachable", &[26, 70], &[9, 12, 15, 45, 90, 120]),
+    ("VarveWritesStalled", &[25, 70], &[19, 50, 90]),
+    ("VarveOverloaded", &[55], &[15, 20, 45, 70]),
     ("VarveLearnerStale", &[25, 55], &[19, 35, 110]),
     ("VarveLearnerNotCompared", &[30], &[45, 130]),
     ("VarveArbiterLeads", &[125], &[110, 145]),
@@ -106,6 +167,11 @@ const EXPECTED: [(&str, &[u64], &[u64]); 12] = [
     ("VarveAuditRecordsDropped", &[21], &[19, 40]),
 ];
 
+/// The flood lasts from minute 40 to 59, but every other scrape misses it.
+fn burst_then_flood(minute: u64) -> u64 {
+    500 * u64::from(minute == 10 || (40..60).contains(&minute) && minute.is_multiple_of(2))
+}
+
 fn uptime(minute: u64) -> u64 {
     let last_start = [180, 100, 10].into_iter().find(|start| *start <= minute);
     minute - last_start.unwrap_or(0)
@@ -117,7 +183,10 @@ fn serve_once(listener: TcpListener, start: u64) {
     for minute in 0..MINUTES {
         let time_ms = (start + 60 * minute) * 1000;
         for (series, value) in SERIES {
-            writeln!(body, "{series} {} {time_ms}", value(minute)).unwrap();
+            let value = value(minute);
+            if value != ABSENT {
+                writeln!(body, "{series} {value} {time_ms}").unwrap();
+            }
         }
     }
     let (mut stream, _) = listener.accept().unwrap();
@@ -144,7 +213,7 @@ fn alerts_fire_during_their_incidents_only() {
     let text = format!(
         "global: {{scrape_interval: 10s}}\n\
          rule_files: ['{}']\n\
-         scrape_configs: [{{job_name: varve, static_configs: [{{targets: ['{target}']}}]}}]\n",
+         scrape_configs: [{{job_name: staged, honor_labels: true, static_configs: [{{targets: ['{target}']}}]}}]\n",
         rules.canonicalize().unwrap().display()
     );
     std::fs::write(&config, text).unwrap();
@@ -155,6 +224,8 @@ fn alerts_fire_during_their_incidents_only() {
             "--storage.tsdb.path={}/series",
             dir.path().display()
         ))
+        // Timestamped samples have no staleness markers, so a series must expire before the next minute.
+        .arg("--query.lookback-delta=30s")
         .arg(format!("--web.listen-address={address}:{CLIENT_PORT}"));
     let mut prometheus = Process::run(dir.path(), &mut command);
     prometheus.wait_for("Server is ready to receive web requests");

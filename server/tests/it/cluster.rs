@@ -6,6 +6,7 @@
 //! `--nocapture` each says what its history was made of.
 
 mod admission;
+mod alerts;
 mod architectures;
 mod batch_interval;
 mod bootstrap;

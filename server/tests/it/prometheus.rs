@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
+use varve_testkit::HttpRequest;
 
 use super::client::{Client, block_on};
 use super::cluster::group::wait_for;
@@ -17,20 +18,31 @@ use super::metrics::get;
 const EMPTY: [&str; 2] = ["Alarms", "Error rate"];
 
 /// A running Prometheus.
-struct Prometheus {
+pub(crate) struct Prometheus {
     _process: Process,
     address: Ipv4Addr,
 }
 
 impl Prometheus {
-    /// Scrapes a member each second, and follows the rules.
-    fn start(program: &Path, dir: &Path, member: Ipv4Addr, rules: &Path) -> Self {
+    /// The rules must recognize members under any job name.
+    pub(crate) const JOB: &str = "store";
+
+    /// Scrapes the members each second, and evaluates the shipped rules.
+    pub(crate) fn start(dir: &Path, members: &[Ipv4Addr]) -> Self {
+        let program = varve_testkit::required_path("VARVE_PROMETHEUS");
+        let rules =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/monitoring/alerts.yml");
+        let targets: Vec<_> = members
+            .iter()
+            .map(|host| format!("{host}:{CLIENT_PORT}"))
+            .collect();
         let config = dir.join("prometheus.yml");
         let text = format!(
-            "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n\
+            "global: {{scrape_interval: 1s, evaluation_interval: 250ms}}\n\
              rule_files: ['{}']\n\
-             scrape_configs: [{{job_name: varve, static_configs: [{{targets: ['{member}:{CLIENT_PORT}']}}]}}]\n",
-            rules.display()
+             scrape_configs: [{{job_name: {}, static_configs: [{{targets: {targets:?}}}]}}]\n",
+            rules.canonicalize().unwrap().display(),
+            Self::JOB
         );
         std::fs::write(&config, text).unwrap();
         let address = own_address();
@@ -41,6 +53,7 @@ impl Prometheus {
                 "--storage.tsdb.path={}",
                 dir.join("series").display()
             ))
+            .arg("--web.enable-admin-api")
             .arg(format!("--web.listen-address={address}:{CLIENT_PORT}"));
         let mut process = Process::run(dir, &mut command);
         process.wait_for("Server is ready to receive web requests");
@@ -50,14 +63,21 @@ impl Prometheus {
         }
     }
 
-    fn ask(&self, path: &str) -> Value {
+    pub(crate) fn delete_samples(&self) {
+        let request = HttpRequest::new("POST", "/api/v1/admin/tsdb/delete_series");
+        let request = request.form(&format!("match[]={{job=\"{}\"}}", Self::JOB));
+        let response = request.send((self.address, CLIENT_PORT)).unwrap();
+        assert_eq!(response.status(), 204, "{}", response.text());
+    }
+
+    pub(crate) fn ask(&self, path: &str) -> Value {
         let answer: Value = serde_json::from_str(&get(self.address, path)).unwrap();
         assert_eq!(answer["status"], "success", "{path}: {answer}");
         answer["data"].clone()
     }
 
     /// How many series an expression gives now.
-    fn series(&self, expression: &str) -> usize {
+    pub(crate) fn series(&self, expression: &str) -> usize {
         let mut encoded = String::new();
         for byte in expression.bytes() {
             write!(encoded, "%{byte:02x}").unwrap();
@@ -71,7 +91,6 @@ impl Prometheus {
 #[ignore = "needs Prometheus (VARVE_PROMETHEUS)"]
 fn prometheus_answers_the_dashboard_and_follows_the_alerts() {
     require_varve();
-    let program = varve_testkit::required_path("VARVE_PROMETHEUS");
     let (dir, archive) = (scratch(), scratch());
     let mut member = Member::new(dir.path());
     let archive = format!("--archive=file://{}", archive.path().display());
@@ -80,8 +99,7 @@ fn prometheus_answers_the_dashboard_and_follows_the_alerts() {
     member.flags.extend([archive, release]);
     let server = member.start();
     let shipped = Path::new(env!("CARGO_MANIFEST_DIR")).join("../packaging/monitoring");
-    let rules = shipped.join("alerts.yml").canonicalize().unwrap();
-    let prometheus = Prometheus::start(&program, dir.path(), member.address, &rules);
+    let prometheus = Prometheus::start(dir.path(), &[member.address]);
 
     let dashboard = std::fs::read_to_string(shipped.join("dashboard.json")).unwrap();
     let dashboard: Value = serde_json::from_str(&dashboard).unwrap();
@@ -123,8 +141,13 @@ fn prometheus_answers_the_dashboard_and_follows_the_alerts() {
     let slow_fsyncs = "etcd_disk_wal_fsync_duration_seconds_count \
         > ignoring(le) etcd_disk_wal_fsync_duration_seconds_bucket{le=\"0.032\"}";
     let disk_is_slow = prometheus.series(slow_fsyncs) > 0;
+    let missed_a_scrape = prometheus.series("min_over_time(up[1h]) == 0") > 0;
     for alert in data["alerts"].as_array().unwrap() {
-        let justified = disk_is_slow && alert["labels"]["alertname"] == "VarveSlowDisk";
+        let justified = match alert["labels"]["alertname"].as_str().unwrap() {
+            "VarveSlowDisk" | "VarveWritesStalled" => disk_is_slow,
+            "VarveMemberDown" | "VarveClusterDown" => missed_a_scrape,
+            _ => false,
+        };
         assert!(justified, "a healthy member alerts: {alert}");
     }
     server.stop();

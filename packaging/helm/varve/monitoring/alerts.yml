@@ -29,7 +29,7 @@ groups:
         expr: >-
           count by(job, namespace, Remote) (etcd_network_known_peers
           unless on(job, namespace, instance, Remote) label_replace(etcd_server_id, "Remote", "$1", "server_id", "(.*)")
-          unless (etcd_network_active_peers == 1 unless increase(etcd_network_disconnected_peers_total[2m]) > 0))
+          unless (etcd_network_active_peers > 0 unless increase(etcd_network_disconnected_peers_total[2m]) > 0))
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -85,13 +85,6 @@ groups:
         annotations:
           summary: "Raft proposals are failing on {{ $labels.instance }}"
           action: "Check the member's log for leader loss and unreachable peers."
-      - alert: VarveWatchersBehind
-        expr: avg_over_time(etcd_debugging_mvcc_slow_watcher_total[5m]) > 10
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "On average, {{ $value | humanize }} watchers on {{ $labels.instance }} are catching up"
-          action: "Run varvectl watchers to find the client that reads its events slowly or keeps watching from old revisions."
   - name: varve-only
     rules:
       - alert: VarveArchiveBehind
