@@ -327,7 +327,7 @@ fn another_servers_status_is_neither_health_nor_an_outage() {
     assert!(verify(7, 2).is_ok());
     for (outcome, weight) in [(verify(7, 1), Weight::Note), (verify(8, 2), Weight::Bad)] {
         let (error, mut members) = (outcome.unwrap_err(), examine(&answers));
-        (members[1].status, members[2].status) = (Err(&error), Err(&error));
+        (members[1].status, members[2].status) = (Err(&*error), Err(&*error));
         let found = diagnose(&members, None);
         assert_eq!(found[0].what, "Member m2 could not be checked");
         assert_eq!(found[0].weight, weight);
