@@ -8,7 +8,9 @@ use std::{fs, io};
 use anyhow::{Context as _, Result, bail, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_state::directory::layout::{DB, DB_SIDECARS, LSM, MEMBER, RECEIVED_DB_SUFFIX, SNAP, WAL};
+use varve_state::directory::layout::{
+    DB, DB_SIDECARS, LSM, MEMBER, MEMBER_ENTRIES, RECEIVED_DB_SUFFIX,
+};
 use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::Wal;
@@ -135,13 +137,17 @@ fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
         name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX)
     });
     // A directory of backups can also hold a copy of `member` or of `snap`.
-    let own: &[&str] = match found.kind {
-        Kind::DataDir => &[MEMBER],
-        Kind::MemberDir => &[SNAP, WAL],
-        _ => return Ok((snapshots, others)),
+    let mut add = |dir: &Path, own: &[&str]| -> Result<()> {
+        let beside = entries(dir)?.into_iter();
+        others.extend(beside.filter(|path| !own.iter().any(|name| path.ends_with(name))));
+        Ok(())
     };
-    let beside = entries(&found.path)?.into_iter();
-    others.extend(beside.filter(|path| !own.iter().any(|name| path.ends_with(name))));
+    if found.kind == Kind::DataDir {
+        add(&found.path, &[MEMBER])?;
+        add(&found.path.join(MEMBER), &MEMBER_ENTRIES)?;
+    } else if found.kind == Kind::MemberDir {
+        add(&found.path, &MEMBER_ENTRIES)?;
+    }
     Ok((snapshots, others))
 }
 

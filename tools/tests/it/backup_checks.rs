@@ -336,6 +336,14 @@ fn unchecked_backups_in_a_directory_are_reported() {
     let err = run(dir, CHECKS[2], "data").err;
     assert!(err.contains("data/beside.snap was not checked"), "{err}");
 
+    fs::write(dir.join("data/member/inside.snap"), "").unwrap();
+    fs::write(dir.join("data/member/log-check"), "").unwrap();
+    for path in ["data", "data/member"] {
+        let err = run(dir, CHECKS[2], path).err;
+        assert!(err.contains("member/inside.snap was not checked"), "{err}");
+        assert!(!err.contains("log-check was not checked"), "{err}");
+    }
+
     fs::create_dir(dir.join("copies")).unwrap();
     fs::rename(dir.join("data/member/snap"), dir.join("copies/snap")).unwrap();
     fs::write(dir.join("copies/beside.snap"), "").unwrap();

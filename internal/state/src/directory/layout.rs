@@ -36,6 +36,20 @@ const JOINED_VERSION: &str = "joined-version";
 const LOG_CHECK: &str = "log-check";
 pub const PROMOTION_RECEIPT: &str = "promotion";
 const TIMES: &str = "times";
+/// Everything that a member keeps in `member`.
+pub const MEMBER_ENTRIES: [&str; 11] = [
+    WAL,
+    SNAP,
+    REPAIR_JOURNAL,
+    QUARANTINE,
+    IDENTITY,
+    JOINED_VERSION,
+    LOG_CHECK,
+    PROMOTION_RECEIPT,
+    TIMES,
+    "archive",
+    "archive-origin",
+];
 
 // In `member/snap`.
 

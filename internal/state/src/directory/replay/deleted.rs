@@ -409,6 +409,13 @@ impl Table<'_> {
     ) -> Result<(), Error> {
         let (start, end) = (&delete.key, &delete.range_end);
         if let Some(state) = self.state_before(index) {
+            // Revisions only grow, so this deletion fails even if it is committed.
+            if let Some(required) = required_revision(guards, start)
+                && let Some(pair) = state.read().get(start)?
+                && (1..pair.mod_revision).contains(&required)
+            {
+                return Ok(());
+            }
             let keys = RangeOptions {
                 end: end.clone(),
                 keys_only: true,

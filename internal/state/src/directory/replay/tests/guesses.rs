@@ -185,6 +185,15 @@ fn an_uncommitted_deletion_has_the_last_committed_value() {
 }
 
 #[test]
+fn an_uncommitted_deletion_that_must_fail_does_not_hide_a_loss() {
+    let mut disk = Disk::new();
+    let stale = guarded("k", 2, None);
+    let requests = [put("k", "old"), delete_all(), put("k", "new"), stale];
+    disk.save(&entries(1, 1, &requests), 3);
+    assert_eq!(deleted(&disk, None, 1).0, "k=old@2");
+}
+
+#[test]
 fn a_long_run_of_repetitions_is_not_taken_for_the_originals() {
     let keys = || (0..100).map(|n| format!("k{n}"));
     let creations: Vec<_> = keys().map(|key| guarded(&key, 0, Some("v"))).collect();
