@@ -82,7 +82,11 @@ impl PeerTransport for varve_raftnode::PeerClient {
                 *probe.uri_mut() = Uri::from_static(PROBE_PATH);
                 self.request(&urls, probe, PROBE_INTERVAL)
             };
-            while_responsive(self.request(&urls, request, timeout), probe).await
+            Box::pin(while_responsive(
+                self.request(&urls, request, timeout),
+                probe,
+            ))
+            .await
         })
     }
 

@@ -75,8 +75,11 @@ fn work(fixture: &Fixture) -> i64 {
     }
     // Neither readers nor watchers see a commit that failed.
     assert_eq!(db.revision(), committed + 1);
+    let pairs = db.range(..).and_then(Iterator::collect::<Result<Vec<_>>>);
+    // A background thread can reach the crash during that read.
     if !fixture.disk.is_crashed() {
-        assert_eq!(texts(db.range(..).unwrap()), expected(committed));
+        let pairs = pairs.unwrap().into_iter().map(Ok);
+        assert_eq!(texts(pairs), expected(committed));
     }
     let closed = db.close();
     for event in watcher.map_while(Result::ok) {

@@ -48,11 +48,11 @@ const OUTAGES: [(&str, Outage); 14] = [
     ("Leader's fsync hangs", |m| m.slow_disk(0, HANG_SECONDS)),
     ("Follower's fsync hangs", |m| m.slow_disk(1, HANG_SECONDS)),
     ("Noisy: writes that compare 100,000 values", |m| {
-        m.flood(Load::CompareValues)
+        m.flood(Load::CompareValues);
     }),
     ("Noisy: lists of 5,000 keys", |m| m.flood(Load::List)),
     ("Noisy: sorts of 100,000 keys by value", |m| {
-        m.flood(Load::Sort)
+        m.flood(Load::Sort);
     }),
     ("Noisy: transactions of 100 puts", |m| m.flood(Load::Batch)),
     ("Noisy: puts of 100 KB", |m| m.flood(Load::LargePut)),
