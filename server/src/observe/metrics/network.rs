@@ -9,8 +9,17 @@ use varve_raftnode::{HistogramFigures, MemberFigures, PeerFigures};
 /// What is written of one family: name, type, help.
 type Family = (&'static str, &'static str, &'static str);
 
-/// Picks a counter.
-type Figure = fn(&MemberFigures) -> u64;
+/// Picks a value, or `None` if the series does not exist yet.
+type Figure = fn(&MemberFigures) -> Option<u64>;
+
+fn counted(total: u64) -> Option<u64> {
+    (total > 0).then_some(total)
+}
+
+/// As in etcd, the gauge appears with the first transfer and then returns to 0.
+fn in_flight(current: i64, finished: u64) -> Option<u64> {
+    (current != 0 || finished > 0).then_some(current.unsigned_abs())
+}
 
 /// Appends all families that have a series, as etcd shows none that nothing was counted in.
 pub(super) fn write(out: &mut Vec<u8>, local_id: u64, known: &[u64], figures: &PeerFigures) {
@@ -68,7 +77,7 @@ impl Writer<'_> {
                         "counter",
                         "Bytes sent to a member.",
                     ),
-                    |m| m.sent_bytes,
+                    |m| counted(m.sent_bytes),
                 ),
                 (
                     (
@@ -76,7 +85,7 @@ impl Writer<'_> {
                         "counter",
                         "Failed message sends to a peer.",
                     ),
-                    |m| m.sent_failures,
+                    |m| counted(m.sent_failures),
                 ),
                 (
                     (
@@ -84,7 +93,7 @@ impl Writer<'_> {
                         "counter",
                         "Snapshots sent to a member.",
                     ),
-                    |m| m.snapshot_sent,
+                    |m| counted(m.snapshot_sent),
                 ),
                 (
                     (
@@ -92,7 +101,7 @@ impl Writer<'_> {
                         "counter",
                         "Snapshots that could not be sent to a member.",
                     ),
-                    |m| m.snapshot_send_failures,
+                    |m| counted(m.snapshot_send_failures),
                 ),
                 (
                     (
@@ -100,7 +109,12 @@ impl Writer<'_> {
                         "gauge",
                         "Snapshots being sent to a member.",
                     ),
-                    |m| m.snapshot_sending.unsigned_abs(),
+                    |m| {
+                        in_flight(
+                            m.snapshot_sending,
+                            m.snapshot_sent + m.snapshot_send_failures,
+                        )
+                    },
                 ),
             ],
         )?;
@@ -114,7 +128,7 @@ impl Writer<'_> {
                         "counter",
                         "Bytes received from a member.",
                     ),
-                    |m| m.received_bytes,
+                    |m| counted(m.received_bytes),
                 ),
                 (
                     (
@@ -122,7 +136,7 @@ impl Writer<'_> {
                         "counter",
                         "Snapshots received from a member.",
                     ),
-                    |m| m.snapshot_received,
+                    |m| counted(m.snapshot_received),
                 ),
                 (
                     (
@@ -130,7 +144,7 @@ impl Writer<'_> {
                         "counter",
                         "Failed snapshot transfers from a peer.",
                     ),
-                    |m| m.snapshot_receive_failures,
+                    |m| counted(m.snapshot_receive_failures),
                 ),
                 (
                     (
@@ -138,7 +152,12 @@ impl Writer<'_> {
                         "gauge",
                         "Snapshots being received from a member.",
                     ),
-                    |m| m.snapshot_receiving.unsigned_abs(),
+                    |m| {
+                        in_flight(
+                            m.snapshot_receiving,
+                            m.snapshot_received + m.snapshot_receive_failures,
+                        )
+                    },
                 ),
             ],
         )?;
@@ -192,11 +211,11 @@ impl Writer<'_> {
         families: &[(Family, Figure)],
     ) -> fmt::Result {
         for (family, value) in families {
-            let counted: Vec<_> = members.iter().filter(|m| value(m) > 0).collect();
-            self.head(*family, counted.is_empty())?;
-            for member in counted {
-                let labels = format!("{label}=\"{:x}\"", member.id);
-                self.line(family.0, &labels, value(member))?;
+            let series = members.iter().filter_map(|m| Some((m.id, value(m)?)));
+            let series: Vec<_> = series.collect();
+            self.head(*family, series.is_empty())?;
+            for (id, value) in series {
+                self.line(family.0, &format!("{label}=\"{id:x}\""), value)?;
             }
         }
         Ok(())

@@ -22,6 +22,7 @@ fn each_figure_has_etcd_s_name_and_labels() {
     member.active = 1;
     member.was_active = true;
     member.sent_bytes = 7;
+    member.snapshot_received = 1;
     member.received_failures = 2;
     member.round_trip_seconds = HistogramFigures {
         buckets: vec![(0.1, 1), (0.2, 1)],
@@ -37,6 +38,7 @@ fn each_figure_has_etcd_s_name_and_labels() {
         "etcd_network_known_peers{Local=\"a\",Remote=\"b\"} 1",
         "etcd_network_active_peers{Local=\"a\",Remote=\"b\"} 1",
         "etcd_network_disconnected_peers_total{Local=\"a\",Remote=\"b\"} 0",
+        "etcd_network_snapshot_receive_inflights_total{From=\"b\"} 0",
         "etcd_network_peer_sent_bytes_total{To=\"b\"} 7",
         "etcd_network_peer_received_failures_total{From=\"b\"} 2",
         "etcd_network_peer_received_failures_total{From=\"10.0.0.1\"} 3",
