@@ -158,6 +158,7 @@ impl ChecksumFile {
         };
         (self.stamp, self.checkpoint) = (replayed.stamp, replayed.checkpoint);
         (self.log, self.space) = (Some((log, replayed.end)), replayed.space);
+        self.meta_copy = replayed.meta_copy;
         Ok(replayed.table)
     }
 

@@ -29,6 +29,12 @@ impl MetaCopy {
         }
     }
 
+    /// `None` if no copy was read. A root page is never 0.
+    pub(super) fn finish(self) -> Option<Self> {
+        let [_, root, ..] = self.0;
+        (root != 0).then_some(self)
+    }
+
     /// The meta page, if its commit directly follows `previous`, which has the nonzero `token`.
     pub(super) fn after(self, previous: &Meta, token: u64) -> Option<Meta> {
         let [previous_token, root, freelist, high_water] = self.0;

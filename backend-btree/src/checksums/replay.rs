@@ -3,6 +3,7 @@ use varve_backend::{Result, Stamp};
 
 use super::Table;
 use super::checkpoint::{Checkpoint, Directory};
+use super::meta_copy::MetaCopy;
 use super::record::{LogFile, Reader};
 use super::space::{SpaceReader, StoredSpace};
 use super::stamp::StampReader;
@@ -13,6 +14,7 @@ pub(super) struct Replayed {
     /// The end of the commit's last record.
     pub(super) end: u64,
     pub(super) stamp: Option<Stamp>,
+    pub(super) meta_copy: Option<MetaCopy>,
     /// The checkpoint that the replay started from.
     pub(super) checkpoint: Option<Checkpoint>,
     pub(super) space: Option<StoredSpace>,
@@ -31,6 +33,7 @@ pub(super) fn replay(
     };
     let (table, mut reader) = (Table::new(is_standalone), Reader::at(log, offset)?);
     let (mut checkpoint, mut space, mut stamp) = (None, None, StampReader::default());
+    let mut copy = MetaCopy::default();
     if offset > 0 {
         let record = reader.next()?.map_err(|found| missing(offset, found))?;
         let directory =
@@ -45,6 +48,7 @@ pub(super) fn replay(
         for entry in record.entries() {
             table.set(entry, pages);
             stamp.read(entry);
+            copy.read(entry);
             if let Some(checkpoint) = &mut checkpoint {
                 checkpoint.add(entry);
             }
@@ -58,12 +62,13 @@ pub(super) fn replay(
         if record.token != 0 {
             space = space.and_then(SpaceReader::end_commit);
             // A commit without a stamp is from a release that did not keep it up to date.
-            let stamp = std::mem::take(&mut stamp);
+            let (stamp, copy) = (std::mem::take(&mut stamp), std::mem::take(&mut copy));
             if record.token == token {
                 return Ok(Replayed {
                     table,
                     end: reader.offset,
                     stamp: stamp.finish(),
+                    meta_copy: copy.finish(),
                     checkpoint,
                     space: space.and_then(|space| space.finish(log.clone())),
                 });

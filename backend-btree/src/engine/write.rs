@@ -41,9 +41,6 @@ impl BtreeEngine {
     /// Commits a batch, together with a bounded number of moved and repacked nodes. Also merges the branches with a single
     /// child that opening has found.
     pub(super) fn commit_batch(&self, writer: &mut Writer, batch: &Batch) -> Result<()> {
-        if writer.needs_meta {
-            self.commit_meta(writer)?;
-        }
         self.read_space(writer)?;
         let state = self.registry.newest();
         let mut rewrites = self.pick_moves(&state, writer);
@@ -95,6 +92,17 @@ impl BtreeEngine {
 
     /// One commit. The caller has released the pages that readers no longer need.
     pub(super) fn commit_with(&self, writer: &mut Writer, request: Request<'_>) -> Result<Outcome> {
+        // Without a copy, opening falls back to the older meta page. It must name the current tree before pages are reused.
+        if writer.needs_meta && !request.is_forced {
+            let high_water = self.registry.newest().meta.high_water;
+            let empty = Request {
+                batch: &Batch::new(),
+                rewrites: &Rewrites::default(),
+                is_forced: true,
+                page_limit: request.page_limit.map(|_| high_water),
+            };
+            self.commit_with(writer, empty)?;
+        }
         let state = self.registry.newest();
         // Only the checksum file has room for it.
         let stamp = request.batch.stamp().or(state.stamp);

@@ -204,3 +204,50 @@ fn a_database_is_durable_after_its_first_creation_failed() {
         db.close().unwrap();
     }
 }
+
+/// On a full disk, these commits have neither checksums nor a copy of their meta page.
+#[test]
+fn a_crash_while_reclaiming_a_full_disk_and_a_lost_meta_page_lose_no_key() {
+    use varve_vfs::{Fs as _, OpenOptions, SimFs};
+
+    let open = |disk: &SimFs| {
+        let options = Db::options().file_system(disk.shared());
+        options.durability(Durability::Batch).open("/d").unwrap()
+    };
+    let value = |n: u16| vec![n.to_le_bytes()[0]; 900];
+    let base = SimFs::new();
+    let db = open(&base);
+    for n in 0..3000_u16 {
+        db.put(n.to_be_bytes(), value(n)).unwrap();
+    }
+    db.flush().unwrap();
+    for n in (0..3000_u16).step_by(2) {
+        db.delete(n.to_be_bytes()).unwrap();
+    }
+    db.compact(db.revision()).unwrap();
+    db.close().unwrap();
+    base.sync_everything();
+
+    for operation in (0..).step_by(2) {
+        let disk = base.crash_image(CrashRule::KeepAll, 0);
+        let db = open(&disk);
+        disk.limit_space(Some(disk.used_bytes()));
+        disk.fail_at(disk.op_count() + operation, Fault::Crash);
+        let reclaimed = db.reclaim();
+        let image = disk.crash_image(CrashRule::KeepAll, 0);
+        let bytes = image.read("/d/db".as_ref()).unwrap();
+        let txid = |page: usize| u64::from_le_bytes(*bytes[page + 64..].first_chunk().unwrap());
+        let newest = if txid(4096) > txid(0) { 4096 } else { 0 };
+        let file = image.open("/d/db".as_ref(), OpenOptions::read_write());
+        file.unwrap().write_all_at(&[0; 512], newest).unwrap();
+        let recovered = open(&image);
+        for n in (1..3000_u16).step_by(2) {
+            let found = recovered.get(n.to_be_bytes()).unwrap();
+            assert!(found.is_some_and(|it| it == value(n)), "{operation}");
+        }
+        if !disk.is_crashed() {
+            assert!(reclaimed.is_ok() && operation > 20, "{reclaimed:?}");
+            break;
+        }
+    }
+}
