@@ -358,18 +358,18 @@ impl ChecksumFile {
         previous: Previous<'_>,
         commit: Commit<'_>,
     ) -> Result<LogRef> {
-        if self.status == Status::Suspended {
-            return Ok(LogRef::default());
-        }
-        match self.commit(previous, commit) {
-            Err(error) if is_storage_full(&error) => {
-                drop(self.fs.remove_file(&temporary(&self.path)));
-                (self.log, self.token, self.meta_copy) = (None, 0, None);
-                (self.checkpoint, self.status) = (None, Status::Suspended);
-                Ok(LogRef::default())
+        if self.status != Status::Suspended {
+            match self.commit(previous, commit) {
+                Err(error) if is_storage_full(&error) => {
+                    drop(self.fs.remove_file(&temporary(&self.path)));
+                }
+                result => return result,
             }
-            result => result,
         }
+        // Every unstored commit invalidates the log, even one that a failed commit has rewritten since the suspension.
+        (self.log, self.token, self.meta_copy) = (None, 0, None);
+        (self.checkpoint, self.status) = (None, Status::Suspended);
+        Ok(LogRef::default())
     }
 
     /// Returns whether commits were made without stored checksums.

@@ -31,4 +31,5 @@ mod single_child;
 mod soak;
 mod space;
 mod stamps;
+mod suspended_checksums;
 mod write_behind;
