@@ -112,6 +112,8 @@ struct Writer {
     checksums: Option<ChecksumFile>,
     /// A standalone file's newest meta page has no token or is in the wrong slot, so the next commit could not be recovered.
     needs_meta: bool,
+    /// A standalone file was opened from the cache, which can hold what an earlier handle failed to sync.
+    needs_sync: bool,
 }
 
 impl BtreeEngine {
@@ -224,6 +226,7 @@ impl BtreeEngine {
                 free_list,
                 checksums: log.map(|_| checksums),
                 needs_meta,
+                needs_sync: is_standalone,
             }),
         })
     }

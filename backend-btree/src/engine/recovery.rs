@@ -6,7 +6,7 @@ use std::path::Path;
 
 use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Error, Result};
-use varve_vfs::File;
+use varve_vfs::{File, Fs};
 
 use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::open::{Opened, check_meta};
@@ -64,4 +64,18 @@ pub(super) fn repair_meta(file: &dyn File, path: &Path, meta: &Meta, log: LogRef
         }
     }
     Ok(())
+}
+
+/// Makes the meta pages and the name of the checksum file durable. A page whose sync has failed must be written again.
+pub(super) fn sync_opened(fs: &dyn Fs, file: &dyn File, path: &Path, page_size: u64) -> Result<()> {
+    let sync = || {
+        for offset in [0, page_size] {
+            let mut page = [0; META_LEN + LogRef::LEN];
+            file.read_exact_at(&mut page, offset)?;
+            file.write_all_at(&page, offset)?;
+        }
+        file.sync_data()?;
+        fs.sync_dir(&varve_vfs::parent_dir(path))
+    };
+    sync().map_err(|error| Error::io("sync", path, error))
 }

@@ -226,3 +226,29 @@ fn a_failed_commit_after_opening_keeps_the_pages_of_the_older_meta_page() {
         assert_eq!(rows(&without_meta(&fs, slot)), 11);
     }
 }
+
+#[test]
+fn a_commit_whose_sync_failed_is_made_durable_before_its_predecessor_is_overwritten() {
+    let mut failed_syncs = 0;
+    for failure in 0..12 {
+        for crash in 0..12 {
+            let fs = sample();
+            let db = open(&fs).unwrap();
+            (61..64).for_each(|len| db.commit(&revisions(0, 20, len)).unwrap());
+            fs.fail_at(fs.op_count() + failure, Fault::Enospc);
+            let outcome = db.commit(&revisions(0, 20, 64));
+            fs.heal();
+            drop(db);
+            if !outcome.is_err_and(|error| error.to_string().contains("sync the meta")) {
+                break;
+            }
+            failed_syncs += 1;
+            let db = open(&fs).unwrap();
+            fs.fail_at(fs.op_count() + crash, Fault::Crash);
+            drop(db.commit(&revisions(0, 20, 65)));
+            assert_eq!(rows(&fs.crash_image(CrashRule::Subset, crash)), 20);
+            assert_eq!(rows(&fs.crash_image(CrashRule::LoseUnsynced, 0)), 20);
+        }
+    }
+    assert!(failed_syncs > 0);
+}
