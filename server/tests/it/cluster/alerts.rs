@@ -10,7 +10,7 @@ use tokio::runtime::Runtime;
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget};
 use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{Compare, RangeRequest};
-use varve_testkit::{Signal, TIMEOUT, try_wait_for};
+use varve_testkit::Signal;
 
 use super::group::{Group, Seat, varve, wait_for};
 use super::operator::wipe;
@@ -115,6 +115,8 @@ impl Load {
             runtime.spawn(async move {
                 loop {
                     self.send(&mut client).await;
+                    // While the runtime shuts down, a request fails without yielding, which would block the shutdown.
+                    tokio::task::yield_now().await;
                 }
             });
         }
@@ -138,7 +140,6 @@ struct Monitored {
     prometheus: Prometheus,
     links: Vec<Proxy>,
     group: Group,
-    missing: Vec<&'static str>,
 }
 
 impl Monitored {
@@ -169,7 +170,6 @@ impl Monitored {
             prometheus,
             links,
             group,
-            missing: Vec::new(),
         }
     }
 
@@ -199,12 +199,8 @@ impl Monitored {
         self.when_quiet(Alert(name, instance))
     }
 
-    /// Records an alert that is not raised, so that one run reports all of them.
-    fn expect(&mut self, alert: &Alert) {
-        if try_wait_for(TIMEOUT, || self.is_raised(alert).then_some(())).is_none() {
-            eprintln!("{} was not raised", alert.0);
-            self.missing.push(alert.0);
-        }
+    fn expect(&self, alert: &Alert) {
+        wait_for(alert.0, || self.is_raised(alert).then_some(()));
     }
 
     /// Ends every fault of these members, including a sync that hangs.
@@ -309,7 +305,6 @@ fn each_outage_of_the_benchmark_raises_an_alert() {
         eprintln!("{name}");
         outage(&mut monitored);
     }
-    assert!(monitored.missing.is_empty(), "{:?}", monitored.missing);
 }
 
 #[test]
@@ -328,5 +323,4 @@ fn an_outage_of_all_members_raises_an_alert() {
     let down = monitored.when_quiet(Alert("VarveClusterDown", Prometheus::JOB.to_owned()));
     monitored.group.seats.iter_mut().for_each(Seat::kill);
     monitored.expect(&down);
-    assert!(monitored.missing.is_empty(), "{:?}", monitored.missing);
 }
