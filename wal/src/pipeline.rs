@@ -5,7 +5,7 @@
 //! it took. With an inline pipeline the same happens on the appender's thread at the moment of need.
 //!
 //! The zeros turn reserved extents into written ones, so that a later sync of records over them is
-//! only a write, not also a change of the file's extents (`docs/formats/wal.md` has the figures). How
+//! only a write, not also a change of the file's extents. How
 //! many there are follows the log: [`FILL_PER_BYTE`] bytes for each byte of a small append, so that an idle
 //! log writes nothing and a busy one is ready in time without a burst.
 //!
