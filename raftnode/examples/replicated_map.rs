@@ -15,7 +15,7 @@ use std::time::SystemTime;
 use varve_raftnode::{Fatal, NodeConfig, Replica, ReplicaConfig, ReplicatedState};
 
 const USAGE: &str = "usage: replicated_map ID DIRECTORY INITIAL_URL,... [JOIN_URL]";
-const COMMANDS: &str = "put KEY VALUE, get KEY, add ID URL, remove ID, members or status";
+const COMMANDS: &str = "put KEY VALUE, get KEY, add ID URL, learner ID URL, promote ID, remove ID, transfer ID, members or status";
 
 #[derive(Default)]
 struct Map(BTreeMap<String, String>);
@@ -61,6 +61,18 @@ fn execute(replica: &Replica<Map>, line: &str) -> Result<String, Fatal> {
             replica.add_member(parse_id(id)?, url)?;
             "OK".to_owned()
         }
+        ["learner", id, url] => {
+            replica.add_learner(parse_id(id)?, url)?;
+            "OK".to_owned()
+        }
+        ["promote", id] => {
+            replica.promote_learner(parse_id(id)?)?;
+            "OK".to_owned()
+        }
+        ["transfer", id] => {
+            replica.transfer_leader(Some(parse_id(id)?))?;
+            "OK".to_owned()
+        }
         ["remove", id] => {
             replica.remove_member(parse_id(id)?)?;
             "OK".to_owned()
@@ -99,6 +111,13 @@ fn run() -> Result<(), Fatal> {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let replica = Arc::new(Replica::start(configure(&args)?, Map::default())?);
     eprintln!("started; enter {COMMANDS}");
+
+    let changes = replica.watch_leader();
+    std::thread::spawn(move || {
+        for leader in changes.filter_map(|change| change.leader) {
+            eprintln!("member {leader} is the leader");
+        }
+    });
 
     let client = Arc::clone(&replica);
     std::thread::spawn(move || {

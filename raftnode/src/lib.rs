@@ -57,7 +57,9 @@ pub use peer::{
     ReceiveError, Scheme, encode_message,
 };
 pub use progress::{ClusterProgress, MemberProgress};
-pub use replica::{Replica, ReplicaConfig, ReplicaError, ReplicatedState};
+pub use replica::{
+    LeaderWatcher, Leadership, Replica, ReplicaConfig, ReplicaError, ReplicatedState,
+};
 pub use request_id::RequestIds;
 pub use state_machine::{
     CommitLimit, DiskState, Fatal, Mitigation, NoPeers, Observer, PendingSnapshot, Reconfigure,

@@ -1,10 +1,14 @@
 //! A complete cluster member for in-memory state: a [`Node`] with its data directory, transport, listener and
 //! membership.
+mod block_on;
 mod config;
 mod data_dir;
 mod error;
 mod host;
+mod leader;
 mod machine;
+mod reconfigure;
+mod requests;
 mod shared;
 mod snapshot;
 mod state;
@@ -13,37 +17,40 @@ mod waiters;
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::RecvTimeoutError;
-use std::time::{Duration, Instant, SystemTime};
+use std::sync::atomic::AtomicU64;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::Mutex;
-use varve_proto::raftpb::{ConfChange, ConfChangeType};
 use varve_vfs::RealFs;
 
 pub use config::ReplicaConfig;
 pub use error::ReplicaError;
+pub use leader::{LeaderWatcher, Leadership};
 pub use state::ReplicatedState;
 
 use crate::config::NodeConfig;
-use crate::error::{Error, RequestError};
-use crate::membership::{Cluster, Member, to_json};
+use crate::error::Error;
+use crate::membership::{Cluster, Member};
 use crate::node::Node;
 use crate::peer::{PeerConfig, PeerListener, PeerRuntime, PeerTimings, Peers};
 use crate::roles::REMOVAL_DELAY;
 use crate::status::Status;
+use block_on::block_on;
 use host::Host;
 use machine::Machine;
 use shared::{Exit, Shared};
-use waiters::Waiters;
 
 /// The etcd version that replicas report to each other. The peer protocol requires one.
 const PROTOCOL_VERSION: &str = "3.5.0";
 
 /// One member of a cluster that replicates a [`ReplicatedState`].
 ///
-/// Requests work on any member and from any thread. They block for up to [`NodeConfig::request_timeout`]. Dropping
-/// the replica stops it.
+/// Requests work on any member and from any thread. They fail after [`NodeConfig::request_timeout`], and
+/// [`ReplicaError::is_outcome_unknown`] tells whether a failed one may still take effect. Dropping the replica stops it.
+///
+/// Each blocking request has an `_async` form that works on any runtime. Its future does nothing until it is first
+/// polled. Dropping it after that leaves the outcome unknown, as a timeout does: a request that is still queued for a
+/// leader is discarded, and any other may take effect.
 ///
 /// ```
 /// use varve_raftnode::{Fatal, Replica, ReplicaConfig, ReplicatedState};
@@ -148,6 +155,8 @@ impl<S: ReplicatedState> Replica<S> {
             shared: Arc::clone(&shared),
         }));
         runtime.handle().spawn(serving);
+        let timeouts = Arc::clone(&shared).expire_requests(node_config.request_timeout);
+        runtime.handle().spawn(timeouts);
         Ok(Self {
             node,
             peers,
@@ -162,27 +171,17 @@ impl<S: ReplicatedState> Replica<S> {
     /// Replicates `command`, and returns its output once it is durable on a quorum and applied on this member.
     ///
     /// # Errors
-    /// After [`ReplicaError::Rejected`], the command had no effect. After any other error, it may have been applied
-    /// or may still be, so retry only idempotent commands.
+    /// If [the outcome is unknown](ReplicaError::is_outcome_unknown), retry only idempotent commands. After any other
+    /// error, the command had no effect.
     pub fn propose(&self, command: impl AsRef<[u8]>) -> Result<S::Output, ReplicaError> {
-        self.request(&self.shared.commands, self.deadline(), |id| {
-            let data = machine::encode_command(id, command.as_ref());
-            self.node.propose(id, data)
-        })
+        block_on(self.propose_async(command))
     }
 
     /// Performs a linearizable read: `read` sees every command that completed on any member before this call.
     ///
     /// This member applies no commands while `read` runs, so `read` must not make requests to the replica.
     pub fn read<T>(&self, read: impl FnOnce(&S) -> T) -> Result<T, ReplicaError> {
-        let deadline = self.deadline();
-        loop {
-            match self.wait_for_read_index(deadline) {
-                Ok(()) => return self.read_stale(read),
-                Err(ReplicaError::Rejected(RequestError::LeaderChanged)) => {}
-                Err(error) => return Err(error),
-            }
-        }
+        block_on(self.read_async(read))
     }
 
     /// Reads this member's state without contacting the leader. The state can be arbitrarily old, particularly
@@ -198,35 +197,51 @@ impl<S: ReplicatedState> Replica<S> {
     /// Adds a voter, which must be started with [`ReplicaConfig::join`] before or after this call.
     ///
     /// It counts toward the quorum at once. A cluster of one is therefore unavailable until its second member runs.
+    /// [`add_learner`](Self::add_learner) avoids that.
     pub fn add_member(&self, id: u64, peer_url: &str) -> Result<(), ReplicaError> {
-        let member = config::voter(id, peer_url);
-        config::validate_member(&member, self.uses_tls)?;
-        self.change_membership(ConfChange {
-            r#type: ConfChangeType::ConfChangeAddNode as i32,
-            node_id: id,
-            context: Some(to_json(&member).into()),
-            ..ConfChange::default()
-        })
+        block_on(self.add_member_async(id, peer_url))
+    }
+
+    /// Like [`add_member`](Self::add_member), but the member does not vote or count toward the quorum until it is
+    /// [promoted](Self::promote_learner). It serves all requests. A cluster can have one learner at a time.
+    pub fn add_learner(&self, id: u64, peer_url: &str) -> Result<(), ReplicaError> {
+        block_on(self.add_learner_async(id, peer_url))
+    }
+
+    /// Waits until a learner has every entry that was committed before this call, and then makes it a voter. Each of the
+    /// two steps has its own request timeout.
+    ///
+    /// Call this on the learner itself or on the leader, because no other member knows the learner's progress.
+    ///
+    /// # Errors
+    /// [`ReplicaError::LearnerNotReady`] if the wait times out, and [`ReplicaError::NotLeader`] on another member.
+    pub fn promote_learner(&self, id: u64) -> Result<(), ReplicaError> {
+        block_on(self.promote_learner_async(id))
     }
 
     /// Removes a member, which may be this one. Its ID cannot be used again.
     pub fn remove_member(&self, id: u64) -> Result<(), ReplicaError> {
-        let result = self.change_membership(ConfChange {
-            r#type: ConfChangeType::ConfChangeRemoveNode as i32,
-            node_id: id,
-            ..ConfChange::default()
-        });
-        match result {
-            // A member can learn of its own removal before it completes the request.
-            Err(ReplicaError::Removed) if id == self.shared.cluster.read().local_id => Ok(()),
-            result => result,
-        }
+        block_on(self.remove_member_async(id))
     }
 
     /// Returns the current members in ascending order of ID. This is a linearizable read.
     pub fn members(&self) -> Result<Vec<Member>, ReplicaError> {
-        self.read(|_| ())?;
-        Ok(self.shared.cluster.read().members().cloned().collect())
+        block_on(self.members_async())
+    }
+
+    /// Makes the voter `to` the leader, and returns the leader's ID once this member knows of it. `None` stands for any
+    /// voter but this member; use it before [`stop`](Self::stop) to spare the others an election timeout.
+    ///
+    /// # Errors
+    /// [`ReplicaError::Rejected`] if there is no such voter, and [`ReplicaError::TransferTimedOut`] if it is down or
+    /// too far behind.
+    pub fn transfer_leader(&self, to: Option<u64>) -> Result<u64, ReplicaError> {
+        block_on(self.transfer_leader_async(to))
+    }
+
+    /// Returns a watcher that yields the current leader and then each change.
+    pub fn watch_leader(&self) -> LeaderWatcher {
+        LeaderWatcher::new(self.shared.leadership.subscribe())
     }
 
     /// The leader, term and log indexes as this member knows them.
@@ -234,7 +249,8 @@ impl<S: ReplicatedState> Replica<S> {
         self.node.status()
     }
 
-    /// Syncs the WAL, stops all threads and closes the peer port. In-flight requests fail.
+    /// Syncs the WAL, stops all threads and closes the peer port. In-flight requests fail. This blocks, so async code
+    /// should call it on a blocking thread.
     pub fn stop(&self) {
         self.shared.set_exit(Exit::Stopped);
         let mut runtime = self.runtime.lock();
@@ -255,68 +271,18 @@ impl<S: ReplicatedState> Replica<S> {
     /// # Errors
     /// [`ReplicaError::Removed`] or [`ReplicaError::Failed`].
     pub fn wait(&self) -> Result<(), ReplicaError> {
-        self.shared.wait_for_exit();
+        block_on(self.shared.exited());
         self.stop();
-        match self.shared.wait_for_exit() {
+        // The final WAL sync may have failed.
+        block_on(self.stopped())
+    }
+
+    /// Like [`wait`](Self::wait), but async, and releases nothing until [`stop`](Self::stop) or the drop.
+    pub async fn stopped(&self) -> Result<(), ReplicaError> {
+        match self.shared.exited().await {
             Exit::Stopped => Ok(()),
             exit => Err(exit.into()),
         }
-    }
-
-    fn wait_for_read_index(&self, deadline: Instant) -> Result<(), ReplicaError> {
-        let (shared, published) = (Arc::clone(&self.shared), Arc::clone(self.node.published()));
-        self.request(&self.shared.requests, deadline, |id| {
-            self.node.read_index(Box::new(move |index| match index {
-                Ok(index) => {
-                    let complete = move || shared.requests.complete(id, Ok(()));
-                    published.applied().when(index, Box::new(complete));
-                }
-                Err(error) => {
-                    let error = ReplicaError::Rejected(error);
-                    shared.requests.complete(id, Err(error));
-                }
-            }))
-        })
-    }
-
-    fn change_membership(&self, change: ConfChange) -> Result<(), ReplicaError> {
-        let shared = Arc::clone(&self.shared);
-        self.request(&self.shared.requests, self.deadline(), |id| {
-            // On success, the state machine completes the request when it applies the entry.
-            let proposed = move |result| {
-                if let Err(error) = result {
-                    let error = ReplicaError::Rejected(error);
-                    shared.requests.complete(id, Err(error));
-                }
-            };
-            let change = ConfChange { id, ..change };
-            self.node.propose_conf_change(change, Box::new(proposed))
-        })
-    }
-
-    fn deadline(&self) -> Instant {
-        // The cap keeps `Duration::MAX` from overflowing.
-        Instant::now() + self.request_timeout.min(Duration::from_secs(1 << 32))
-    }
-
-    /// Registers a request, submits it with its ID and waits for its result.
-    fn request<T>(
-        &self,
-        waiters: &Waiters<Result<T, ReplicaError>>,
-        deadline: Instant,
-        submit: impl FnOnce(u64) -> Result<(), RequestError>,
-    ) -> Result<T, ReplicaError> {
-        let exit_or = |error| self.shared.exit().map_or(error, ReplicaError::from);
-        let id = self.next_request_id.fetch_add(1, Ordering::Relaxed);
-        let waiter = waiters.register(id);
-        if let Some(exit) = self.shared.exit() {
-            return Err(exit.into());
-        }
-        submit(id).map_err(|error| exit_or(ReplicaError::Rejected(error)))?;
-        waiter.wait(deadline).map_err(|error| match error {
-            RecvTimeoutError::Timeout => ReplicaError::Timeout(self.request_timeout),
-            RecvTimeoutError::Disconnected => exit_or(ReplicaError::Stopped),
-        })?
     }
 }
 

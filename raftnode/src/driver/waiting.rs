@@ -77,7 +77,7 @@ impl Driver {
             Event::ProposeConfChange { change, .. } => self.observer.is_awaited(change.id),
             Event::ReadIndex { since, .. } | Event::PassedOn { since, .. } => {
                 let since = *since.get_or_insert(self.now);
-                self.now < since + self.limits.request_timeout
+                self.now < since.saturating_add(self.limits.request_timeout)
             }
             _ => true,
         }

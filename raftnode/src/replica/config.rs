@@ -49,7 +49,7 @@ impl ReplicaConfig {
     }
 
     /// Sets the peer URL of a member that is not an initial member. Such a member waits until it is added with
-    /// [`Replica::add_member`](crate::Replica::add_member).
+    /// [`Replica::add_member`](crate::Replica::add_member) or [`add_learner`](crate::Replica::add_learner).
     pub fn join(mut self, peer_url: impl Into<String>) -> Self {
         self.join_url = Some(peer_url.into());
         self

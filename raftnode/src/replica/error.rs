@@ -55,4 +55,38 @@ pub enum ReplicaError {
     /// The replica stopped after an error. An in-flight command may still take effect.
     #[error("the replica failed: {0}")]
     Failed(String),
+    /// The learner is down or behind, or there is no leader. It was not promoted.
+    #[error("failed to promote the learner: it did not catch up with a leader in time")]
+    LearnerNotReady,
+    /// Only the leader and the learner itself can promote a learner.
+    #[error("failed to promote the learner: this member is neither the leader nor that learner")]
+    NotLeader,
+    /// The target did not become the leader within two election timeouts. It may still do so.
+    #[error("leadership transfer timed out: the target may be down or behind")]
+    TransferTimedOut,
+}
+
+impl ReplicaError {
+    /// Whether the request may have taken effect, or may still do so. If not, it was rejected and changed nothing.
+    ///
+    /// This is true of timeouts, and of every request to a replica that has stopped, failed or been removed.
+    pub fn is_outcome_unknown(&self) -> bool {
+        match self {
+            Self::Timeout(_)
+            | Self::TransferTimedOut
+            | Self::Stopped
+            | Self::Removed
+            | Self::Failed(_) => true,
+            Self::Config(_)
+            | Self::DataDir { .. }
+            | Self::Start(_)
+            | Self::Peer(_)
+            | Self::Tls(_)
+            | Self::Rejected(_)
+            | Self::Membership(_)
+            | Self::LastVoter
+            | Self::LearnerNotReady
+            | Self::NotLeader => false,
+        }
+    }
 }

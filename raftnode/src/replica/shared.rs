@@ -1,24 +1,34 @@
 //! What the replica's handle shares with the node's threads and the transport.
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
-use parking_lot::{Condvar, Mutex, RwLock};
+use parking_lot::RwLock;
+use tokio::sync::watch;
 
 use super::error::ReplicaError;
+use super::leader::Leadership;
 use super::state::ReplicatedState;
 use super::waiters::Waiters;
 use crate::error::RequestError;
 use crate::membership::Cluster;
 use crate::state_machine::Observer;
 
+/// Timeouts are checked ten times within their duration, but within these bounds.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
+
 pub(super) struct Shared<S: ReplicatedState> {
+    /// This member's ID.
+    pub(super) id: u64,
     pub(super) state: RwLock<S>,
     /// Never held while calling the transport, which reads it under its own lock.
     pub(super) cluster: RwLock<Cluster>,
-    pub(super) commands: Waiters<Result<S::Output, ReplicaError>>,
-    /// Reads and membership changes.
-    pub(super) requests: Waiters<Result<(), ReplicaError>>,
-    exit: Mutex<Option<Exit>>,
-    exited: Condvar,
+    pub(super) commands: Waiters<S::Output>,
+    /// All other requests.
+    pub(super) requests: Waiters<()>,
+    /// `None` after the exit.
+    pub(super) leadership: watch::Sender<Option<Leadership>>,
+    exit: watch::Sender<Option<Exit>>,
 }
 
 /// Why the replica no longer serves requests.
@@ -42,39 +52,48 @@ impl From<Exit> for ReplicaError {
 impl<S: ReplicatedState> Shared<S> {
     pub(super) fn new(state: S, cluster: Cluster) -> Self {
         Self {
+            id: cluster.local_id,
             state: RwLock::new(state),
             cluster: RwLock::new(cluster),
             commands: Waiters::new(),
             requests: Waiters::new(),
-            exit: Mutex::new(None),
-            exited: Condvar::new(),
+            leadership: watch::Sender::new(Some(Leadership::default())),
+            exit: watch::Sender::new(None),
         }
     }
 
     /// Fails all requests from now on. The first reason is kept, except that a failure replaces a clean stop: the
     /// final WAL sync can fail.
     pub(super) fn set_exit(&self, reason: Exit) {
-        let mut exit = self.exit.lock();
-        if let (None, _) | (Some(Exit::Stopped), Exit::Failed(_)) = (&*exit, &reason) {
-            *exit = Some(reason);
-        }
-        drop(exit);
+        self.exit.send_modify(|exit| {
+            if let (None, _) | (Some(Exit::Stopped), Exit::Failed(_)) = (&*exit, &reason) {
+                *exit = Some(reason);
+            }
+        });
         self.commands.close();
         self.requests.close();
-        self.exited.notify_all();
+        self.leadership.send_replace(None);
     }
 
     pub(super) fn exit(&self) -> Option<Exit> {
-        self.exit.lock().clone()
+        self.exit.borrow().clone()
     }
 
-    pub(super) fn wait_for_exit(&self) -> Exit {
-        let mut exit = self.exit.lock();
+    pub(super) async fn exited(&self) -> Exit {
+        let mut exit = self.exit.subscribe();
+        let exit = exit.wait_for(Option::is_some).await.ok();
+        exit.and_then(|exit| exit.clone())
+            .expect("the sender is borrowed, and the value is set")
+    }
+
+    /// Fails overdue requests, whether or not their futures are polled. Runs until the transport's runtime stops.
+    pub(super) async fn expire_requests(self: Arc<Self>, timeout: Duration) {
+        let interval = (timeout / 10).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
         loop {
-            if let Some(exit) = &*exit {
-                return exit.clone();
-            }
-            self.exited.wait(&mut exit);
+            tokio::time::sleep(interval).await;
+            let (now, error) = (Instant::now(), || ReplicaError::Timeout(timeout));
+            self.commands.expire(now, error);
+            self.requests.expire(now, error);
         }
     }
 }
@@ -87,6 +106,16 @@ impl<S: ReplicatedState> Observer for Shared<S> {
 
     fn is_awaited(&self, id: u64) -> bool {
         self.commands.contains(id) || self.requests.contains(id)
+    }
+
+    fn leader_changed(&self, leader: u64, term: u64) {
+        let new = Leadership {
+            leader: Some(leader).filter(|id| *id != varve_raft::NONE),
+            term,
+            is_leader: leader == self.id,
+        };
+        self.leadership
+            .send_if_modified(|current| current.as_mut().map(|old| *old = new).is_some());
     }
 
     fn removed(&self) {

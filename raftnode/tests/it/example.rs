@@ -107,7 +107,8 @@ impl Process {
             let mut line = String::new();
             self.stdout.read_line(&mut line).unwrap();
             assert!(sent.is_ok() && !line.is_empty(), "exited: {}", self.log());
-            let is_transient = line.contains("timed out") || line.contains("failed to submit");
+            let transient = ["timed out", "failed to submit", "did not catch up"];
+            let is_transient = transient.iter().any(|cause| line.contains(cause));
             (!is_transient).then(|| line.trim_end().to_owned())
         })
     }
@@ -193,8 +194,9 @@ fn a_new_member_catches_up_by_snapshot_and_replaces_an_old_one() {
     // Started before it is added, the new member waits.
     let [mut one, mut two, mut three, mut four] = [1, 2, 3, 4].map(|id| cluster.start(id));
     one.put(0..55);
-    two.change_membership(&format!("add 4 {}", cluster.url(4)), "ID exists");
+    two.change_membership(&format!("learner 4 {}", cluster.url(4)), "ID exists");
     four.assert_has(0..55);
+    four.change_membership("promote 4", "can only promote a learner member");
     assert!(four.log().contains("restored 55 keys from a snapshot"));
     assert!(cluster.has_file(4, ".snap.db"));
 
@@ -203,6 +205,11 @@ fn a_new_member_catches_up_by_snapshot_and_replaces_an_old_one() {
     let mut four = cluster.start(4);
     assert_eq!(four.request("members"), "[1, 2, 3, 4]");
     four.assert_has(0..55);
+
+    assert_eq!(three.request("transfer 4"), "OK");
+    wait_for("a notification", || {
+        four.log().contains("member 4 is the leader").then_some(())
+    });
 
     four.change_membership("remove 1", "ID removed");
     one.assert_fails("this member was removed from the cluster");
