@@ -24,6 +24,8 @@ mod commit;
 mod debt;
 mod expiry;
 mod files;
+#[cfg(any(feature = "btree", feature = "lsm"))]
+mod for_server;
 mod gaps;
 mod handle;
 mod history;

@@ -232,6 +232,14 @@ fn reject_unusable_checksums(
 
 /// A write outside Raft would make the member differ from its cluster.
 fn reject_member(fs: &DynFs, path: &Path) -> Result<()> {
+    if belongs_to_member(fs, path) {
+        let reason = "it belongs to an etcd or Varve server; open it read-only, or open a snapshot file instead";
+        return Err(open_error(path, reason));
+    }
+    Ok(())
+}
+
+pub(super) fn belongs_to_member(fs: &DynFs, path: &Path) -> bool {
     // Only the real file system has symbolic links.
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let resolve = |dir: &Path| std::fs::canonicalize(dir).ok();
@@ -256,15 +264,10 @@ fn reject_member(fs: &DynFs, path: &Path) -> Result<()> {
         })
     };
     let names = fs.read_dir(&snap).unwrap_or_default();
-    if dirs.clone().any(|dir| is_member(&dir))
+    dirs.clone().any(|dir| is_member(&dir))
         || names
             .iter()
             .any(|name| name == "db.inode" || is_raft_snapshot(name))
-    {
-        let reason = "it belongs to an etcd or Varve server; open it read-only, or open a snapshot file instead";
-        return Err(open_error(path, reason));
-    }
-    Ok(())
 }
 
 /// Without this check, a database whose file was emptied or deleted would open as a new one.
