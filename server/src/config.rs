@@ -27,6 +27,7 @@ mod features;
 )]
 pub(crate) mod fuzzing;
 mod http_proxy;
+mod join;
 mod limits;
 mod proxy_variables;
 mod tls;
@@ -47,6 +48,7 @@ pub use discovery::Discovery;
 pub(crate) use discovery::without_userinfo;
 pub use features::{CorruptionChecks, LeaseCheckpoints};
 pub use http_proxy::HttpProxyConfig;
+pub(crate) use join::JoinConfig;
 pub(crate) use limits::LimitLists;
 pub(crate) use varve_settings::gates::Gate;
 pub(crate) use varve_settings::parse_engine;
@@ -103,7 +105,7 @@ pub struct Config {
     pub peer_auto_tls: bool,
     /// TLS version and cipher suite limits, to be applied to generated certificates.
     pub(crate) tls_limits: varve_tls::TlsFiles,
-    /// The etcd flags that `--certs-dir` and `--advertise-host` have set.
+    /// The etcd flags that `--certs-dir`, `--advertise-host` and `--join` have set.
     pub(crate) implied_flags: certs_dir::Implied,
     /// Validity period of self-signed certificates, in years.
     pub self_signed_cert_validity: u32,
@@ -176,6 +178,8 @@ pub struct Config {
     pub initial_cluster: InitialCluster,
     /// Discovery method for bootstrapping. `None` uses `initial_cluster`.
     pub discovery: Option<Discovery>,
+    /// How a member without data adds itself to a running cluster.
+    pub(crate) join: Option<JoinConfig>,
     /// Settings for running as a v2 proxy instead of a member.
     pub http_proxy: HttpProxyConfig,
     /// Whether the cluster is created (`--initial-cluster-state new`) or joined.

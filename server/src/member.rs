@@ -11,6 +11,7 @@ pub(crate) mod events;
 pub(crate) mod handover;
 pub(crate) mod history;
 pub(crate) mod identity;
+pub(crate) mod join_record;
 pub(crate) mod learner;
 mod learner_limit;
 pub(crate) mod lease_ttl;

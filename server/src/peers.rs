@@ -3,5 +3,6 @@
 //! # Not here
 //! The raft messages themselves: `varve_raftnode`'s peer transport.
 pub(crate) mod client;
+pub(crate) mod cluster_api;
 pub(crate) mod links;
 pub(crate) mod routes;

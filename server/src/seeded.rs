@@ -42,6 +42,12 @@ pub enum RecoveryBug {
     RestartWithoutDonor,
     /// Rule 1: a start ignores the database's fingerprint, and accepts a WAL from another history.
     FingerprintIgnored,
+    /// `--join` records nothing until the cluster has responded.
+    JoinRecordedLate,
+    /// `--join` promotes a learner that an operator has added.
+    AddedLearnerPromoted,
+    /// `--join` adds a member again that was removed before it had a WAL.
+    RemovedJoinerReturns,
 }
 
 #[cfg(feature = "seeded-bugs")]

@@ -20,7 +20,7 @@ use varve_telemetry::spans::Tracer;
 
 use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
-use crate::duties::{self, corruption, publish, versions};
+use crate::duties::{self, corruption, promotion, publish, versions};
 use crate::listen::console::{ConsoleHttp, Dial};
 use crate::listen::gateway::Gateway;
 use crate::listen::http::{HttpListener, Listener, Operations};
@@ -205,6 +205,7 @@ async fn serve(
             tokio::time::sleep(CAUSE_TIMEOUT).await;
         } else {
             versions::settle(&core).await;
+            promotion::complete_join(&core).await;
             running.wait_for_archive().await;
         }
         joined

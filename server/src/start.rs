@@ -8,6 +8,7 @@ pub(crate) mod assemble;
 pub(crate) mod bootstrap;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
+pub(crate) mod enroll;
 pub(crate) mod host;
 pub(crate) mod join;
 mod log;
@@ -38,9 +39,10 @@ use varve_vfs::{DynFs, RealFs};
 
 use self::archiving::Archiving;
 use self::assemble::{Parts, Surroundings};
+use self::enroll::Enrollment;
 use self::join::FirstStart;
 use self::options::peer_config;
-use self::repair::{Ended, HttpNetwork, Repair, Startup};
+use self::repair::{Ended, HttpNetwork, Repair};
 use self::replica::refuse_removed;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
@@ -50,6 +52,7 @@ use crate::member::core::Core;
 use crate::member::events::EndingWatch;
 use crate::member::verdicts::PeerVerdicts;
 use crate::peers::client::PeerClient;
+use crate::peers::cluster_api::Grpc;
 use crate::peers::routes::Early;
 
 /// How long a removed member continues, so that the others learn that its removal is committed. etcd waits as long.
@@ -160,16 +163,17 @@ pub(crate) fn start<'a>(
     let network = HttpNetwork::new(&repair, client, runtime, meanwhile);
     Archiving::prepare(config)?;
     repair.resume()?;
-    let mut startup = Startup::default();
+    let mut enrollment = Enrollment::default();
     loop {
-        let recovered = network.recover(&repair, &mut startup, is_stopped)?;
+        let round = |waited| enrollment.recover(&repair, (&network, &Grpc(config)), waited);
+        let recovered = network.recover(round, is_stopped)?;
         match start_once(
-            &repair,
+            &repair.with_config(&enrollment.config(config)),
             (&network, runtime),
             recovered.first,
             (tls.clone(), timings),
         ) {
-            Err(error) => startup.failed(&repair, error)?,
+            Err(error) => enrollment.startup.failed(&repair, error)?,
             started => return started,
         }
     }

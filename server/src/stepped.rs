@@ -29,7 +29,7 @@ use varve_vfs::DynFs;
 use crate::api::Api;
 use crate::config::CompatVersion;
 use crate::duties::versions::decision::Servers;
-use crate::duties::{self, lease_expiry, publish, scrub, v2_expiry, versions};
+use crate::duties::{self, lease_expiry, promotion, publish, scrub, v2_expiry, versions};
 use crate::listen::peer_http::PeerHttp;
 use crate::member::core::Core;
 use crate::member::events::Ending;
@@ -289,6 +289,7 @@ impl Member {
         self.spawn(async move {
             if publish::join(&core).await.is_ok() {
                 versions::settle(&core).await;
+                promotion::complete_join(&core).await;
                 is_published.store(true, Ordering::Relaxed);
                 join_all(duties::after_joining(&core)).await;
             }

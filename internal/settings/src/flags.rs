@@ -145,6 +145,18 @@ settings! {
         initial_cluster_state: bool = "new", parsed("STATE", cluster_is_new), empty_key_is_default();
         /// Token that makes a new cluster's ID and member IDs unique
         initial_cluster_token: String = "etcd-cluster", text("TOKEN");
+        /// Comma-separated client URLs of a running cluster. A member without data adds itself to it as a learner, and
+        /// becomes a voter once it has caught up, unless --serve-as-learner is set. It never creates a cluster
+        join: Vec<Url>, URLS, varve_only();
+        /// Client certificate (PEM) for --join, of a user with the root role (default: root.crt in --certs-dir, or else
+        /// --cert-file)
+        join_cert_file: String, text("FILE"), varve_only();
+        /// Private key (PEM) for --join-cert-file
+        join_key_file: String, text("FILE"), varve_only();
+        /// File with the root user's password, for --join
+        join_password_file: String, text("FILE"), varve_only();
+        /// CA bundle (PEM) that verifies the URLs in --join (default: --trusted-ca-file)
+        join_trusted_ca_file: String, text("FILE"), varve_only();
         /// Comma-separated client URLs to advertise to clients and peers
         advertise_client_urls: Vec<Url> = "http://localhost:2379", URLS;
         /// Reject membership changes that would cause quorum loss

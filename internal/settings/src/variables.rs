@@ -144,6 +144,8 @@ fn collision(
         // Start scripts for etcd often define one of these for their own use.
         "advertise-host" => requires("certs-dir"),
         "certs-dir" => requires("advertise-host"),
+        // A mistyped URL remains an error: ignoring it could start a second cluster.
+        "join" if varve_syntax::parse_bool(value).is_ok() => Some("it is not a URL".to_owned()),
         "audit-log" if varve_syntax::parse_bool(value).is_ok() => {
             Some("it is not a file name, so the audit log is disabled".to_owned())
         }

@@ -28,10 +28,10 @@ mod settings;
 /// Checks the configuration, permissions, data directory, certificates and peers. Nothing is modified or locked, so
 /// etcd can keep running. Run it as the service's user, with the service's working directory and ETCD_* variables.
 ///
-/// With an empty data directory and --initial-cluster-state existing, checks that a new member can join without harming
-/// the cluster. This works before and after 'member add'.
+/// With an empty data directory and --join or --initial-cluster-state existing, checks that a new member can join
+/// without harming the cluster. This works before and after 'member add'.
 ///
-/// With --certs-dir, also prints the equivalent etcd flags for a rollback.
+/// With --certs-dir or --join, also prints the equivalent etcd flags for a rollback.
 ///
 /// Exits with 0 if no errors were found and 1 otherwise.
 #[derive(Debug, Parser)]
@@ -143,8 +143,14 @@ fn check(run: Run, args: &Args, report: &mut Report) {
             .note("this process would run as a v2 proxy, which has no member data");
         None
     };
-    let topology = Topology::new(&config, stored.as_ref().map(|found| &found.cluster));
     let network_checks = async {
+        if is_joining
+            && !offline
+            && let Err(error) = joining::find_members(&mut config).await
+        {
+            return report.section("join").error(error);
+        }
+        let topology = Topology::new(&config, stored.as_ref().map(|found| &found.cluster));
         certificates::check(&config, &topology, report.section("certificates")).await;
         if is_joining {
             if let Err(error) =

@@ -20,6 +20,7 @@ use super::choices::{AutoCompaction, FreelistKind, MetricsLevel};
 use super::discovery::{self, Discovery};
 use super::features;
 use super::http_proxy;
+use super::join;
 use super::limits;
 use super::tls;
 use super::traces;
@@ -38,7 +39,7 @@ pub(crate) fn build(
     default_host: Option<IpAddr>,
     warnings: &mut Vec<Warning>,
 ) -> Result<Config, ConfigError> {
-    let implied_flags = certs_dir::expand(&mut flags).map_err(invalid)?;
+    let mut implied_flags = certs_dir::expand(&mut flags).map_err(invalid)?;
     let features = features::read(&flags, warnings)?;
     let tracing = traces::read(&flags)?;
     let limits = limits::read(&flags)?;
@@ -129,6 +130,10 @@ pub(crate) fn build(
     let discovery = discovery::read(&flags, static_cluster)?;
     if discovery.is_some() && flags.auto_rejoin() {
         return Err(ConfigError::Invalid("--auto-rejoin finds the cluster through --initial-cluster and cannot be used with discovery".to_owned()));
+    }
+    let join = join::read(&flags, discovery.is_some())?;
+    if join.is_some() && flags.initial_cluster_state() {
+        implied_flags.push(("initial-cluster-state", "existing".to_owned()));
     }
     if let (Some(Discovery::Srv { domain, .. }), Some(peer)) = (&discovery, &mut tls.peer)
         && peer.trusted_ca.is_none()
@@ -255,7 +260,8 @@ pub(crate) fn build(
         initial_cluster,
         discovery,
         http_proxy,
-        initial_cluster_is_new: flags.initial_cluster_state(),
+        initial_cluster_is_new: flags.initial_cluster_state() && join.is_none(),
+        join,
         initial_cluster_token: flags.initial_cluster_token(),
         strict_reconfig_check: flags.strict_reconfig_check(),
         max_learners: flags.max_learners(),

@@ -1,9 +1,10 @@
-//! A learner that replaced a lost member requests its own promotion.
+//! A learner that replaced a lost member, or that added itself with `--join`, requests its own promotion.
 use std::sync::Arc;
 use std::time::Duration;
 
 use crate::config::Config;
 use crate::member::core::Core;
+use crate::member::join_record::JoinRecord;
 use crate::member::replace::is_replacement;
 use crate::observe::metrics::Action;
 use crate::peers::routes::{self, MemberRequest};
@@ -21,18 +22,51 @@ pub(crate) async fn run(core: Arc<Core>) {
     if !promotes_itself(core.config(), core.member_id()) || !core.raft_status().is_learner {
         return;
     }
+    become_voter(&core, || request(&core)).await;
+    core.metrics().faults().count(Action::Rejoin);
+    tracing::warn!(local_member_id = %format_args!("{:x}", core.member_id()), "rejoined the cluster as a voter");
+}
+
+/// Returns once a member that added itself in order to vote is a voter. Call it after the member has caught up.
+///
+/// The cluster checked its authority when it was added. Any peer can propose a conf change, so this needs no credentials.
+pub(crate) async fn complete_join(core: &Core) {
+    let (config, id) = (core.config(), core.member_id());
+    if config.join.is_none() || config.serve_as_learner || !core.raft_status().is_learner {
+        return;
+    }
+    let (fs, dir) = core.files();
+    let record = JoinRecord::read(fs, &dir).unwrap_or_else(|error| {
+        tracing::error!(%error, "failed to read the record of the join");
+        None
+    });
+    let own = (core.header().cluster_id, Some(id));
+    if record.is_some_and(|record| record.promotes && (record.cluster_id, record.member_id) == own)
+    {
+        let promote = || async { core.promote_self().await.map_err(|error| error.to_string()) };
+        become_voter(core, promote).await;
+        tracing::info!(local_member_id = %format_args!("{id:x}"), "joined the cluster as a voter");
+    } else if !promotes_itself(config, id) {
+        tracing::info!(
+            "this member was added as a learner on purpose, and remains one until `varvectl member promote`"
+        );
+    }
+}
+
+async fn become_voter<F: Future<Output = Result<(), String>>>(
+    core: &Core,
+    promote: impl Fn() -> F,
+) {
     let mut attempts = 0_u32;
     while core.raft_status().is_learner {
         attempts += 1;
-        if let Err(error) = request(&core).await
+        if let Err(error) = promote().await
             && attempts.is_multiple_of(LOG_EVERY)
         {
             tracing::warn!(error, "failed to promote this learner; retrying");
         }
         tokio::time::sleep(RETRY).await;
     }
-    core.metrics().faults().count(Action::Rejoin);
-    tracing::warn!(local_member_id = %format_args!("{:x}", core.member_id()), "rejoined the cluster as a voter");
 }
 
 async fn request(core: &Core) -> Result<(), String> {

@@ -116,6 +116,28 @@ impl ServerBuilder {
         self.flag(ADVERTISE_HOST, host)
     }
 
+    /// Joins the running cluster at these client URLs, as `--join` does. A member without data adds itself as a learner,
+    /// and is [ready](Server::ready) once it is a voter. A member with data restarts as usual.
+    ///
+    /// [`start`](Self::start) blocks until the cluster has added the member, for up to ten minutes. With authentication
+    /// enabled, it needs `root.crt` in [`certs_dir`](Self::certs_dir), or the flag `join-password-file`.
+    ///
+    /// ```
+    /// # use varve_server::Server;
+    /// # #[tokio::main]
+    /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
+    /// let first = Server::builder().name("first").temporary().start()?;
+    /// let second = Server::builder().name("second").temporary().join([first.client_url()]).start()?;
+    /// second.ready().await?;
+    /// second.client().put("color", "blue").await?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn join(self, urls: impl IntoIterator<Item: Display>) -> Self {
+        let urls: Vec<_> = urls.into_iter().map(|url| url.to_string()).collect();
+        self.flag("join", urls.join(","))
+    }
+
     /// Selects a built-in storage engine. By default, an existing directory keeps its engine and a new one gets `btree`.
     pub fn engine(self, engine: EngineKind) -> Self {
         self.flag("backend", engine)

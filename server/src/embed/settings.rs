@@ -99,6 +99,14 @@ impl Settings {
     /// Parses the flags. Environment variables have no effect.
     pub(super) fn config(&self) -> Result<Run, StartError> {
         self.reject_process_flags()?;
+        // The parser would take it for unset, and the member would create a cluster.
+        if self
+            .flags
+            .get("join")
+            .is_some_and(|urls| urls.trim().is_empty())
+        {
+            return Err(invalid("invalid flags: --join is empty"));
+        }
         let mut flags = self.flags.clone();
         let data_dir = match &self.directory {
             Directory::Path(path) if !path.as_os_str().is_empty() => Some(path.clone()),

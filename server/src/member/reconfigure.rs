@@ -397,6 +397,12 @@ impl Core {
     /// Proposes this learner's promotion without the leader's check of its progress. The read replaces that check.
     pub(crate) async fn promote_self(&self) -> Result<(), Status> {
         self.linearizable_read().await?;
+        // A member applies entries before its own disk has synced them, but a voter has to acknowledge them.
+        let published = self.node().published();
+        let applied = published.applied().get();
+        while published.durable().get() < applied {
+            tokio::time::sleep(RETRY).await;
+        }
         let (kind, id) = (ConfChangeType::ConfChangeAddNode, self.member_id());
         let promoted = self.configure(kind, id, promotion(id), || self.may_promote());
         promoted.await.map(drop)

@@ -239,3 +239,14 @@ pub(super) const STOP_OLD_MEMBERS: &str = "to finish the restore, stop the membe
 pub(super) const FINISH_CATCH_UP: &str = "start both voters without --force-new-cluster. If the other one is lost, the most \
     recent database is in the newest set in member/corrupt: restore it (varveutl snapshot restore) with --skip-hash-check. To \
     force a cluster without its last writes, delete member/repair";
+
+pub(super) const JOIN_LOST: &str = "if a volume of this member is not mounted, mount it and start again. If its data is lost, remove the \
+    old member (varvectl member remove) and start again, or add --auto-rejoin";
+pub(super) const JOIN_REMOVED: &str = "if it was removed on purpose, do not start it again. To join as a new member, delete its data directory";
+pub(super) const JOIN_TAKEN: &str = "give this member its own --name and peer URL, or first remove the other one (varvectl member remove)";
+pub(super) const JOIN_MOVED: &str = "restore the earlier flags, or remove that member (varvectl member remove) and delete this data directory";
+pub(super) const JOIN_ADVERTISE: &str = "set --advertise-host or --initial-advertise-peer-urls to an address that the members can reach";
+pub(super) const JOIN_CREDENTIALS: &str = "with authentication enabled, --join needs the root user: put root.crt and root.key in --certs-dir, \
+    or set --join-cert-file or --join-password-file";
+pub(super) const JOIN_URLS: &str =
+    "--join must list the client URLs of running members of one cluster, which needs a quorum";

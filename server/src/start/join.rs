@@ -28,6 +28,8 @@ const SHORTEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a first start waits for a host name to appear in DNS, as in etcd.
 const DNS_TIMEOUT: Duration = Duration::from_secs(30);
 const DNS_RETRY: Duration = Duration::from_secs(1);
+pub(super) const HAS_RUN: &str =
+    "the data directory is empty, but the member at this peer URL has run before";
 /// The oldest cluster a member joins.
 const MIN_CLUSTER: (u32, u32) = (3, 0);
 
@@ -52,6 +54,11 @@ pub(crate) async fn first_start(
     config: &Config,
     client: &PeerClient,
 ) -> Result<FirstStart, StartError> {
+    // `enroll` supplies the identity of a new member. Any other would vote under its old ID.
+    if config.join.is_some() {
+        let what = HAS_RUN.to_owned();
+        return Err(StartError::unrecovered(None, what, advice::JOIN_LOST));
+    }
     if config.initial_cluster_is_new {
         new_cluster(config, client).await
     } else {
@@ -310,7 +317,7 @@ async fn resolved(urls: &[String]) -> Option<BTreeSet<(&'static str, SocketAddr)
 
 /// Whether this release may join: somebody's cluster version is within what it supports, and nobody's
 /// is not. Members that do not answer are passed over: one may be down while another joins.
-async fn is_compatible(
+pub(super) async fn is_compatible(
     config: &Config,
     client: &PeerClient,
     running: &Cluster,

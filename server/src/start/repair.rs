@@ -7,6 +7,7 @@
 //! 3. `execute` it with the steps in [`varve_state::directory::repair`].
 //!
 //! A running member only records its `findings`. The next start verifies them before it acts.
+mod blank;
 mod case;
 mod decide;
 mod evidence;
@@ -22,10 +23,12 @@ use varve_state::StartError;
 use varve_state::directory::evidence::{Files, Journal};
 use varve_state::directory::layout::DataDir;
 
+pub(crate) use self::decide::REJOIN_WAIT;
+pub(crate) use self::execute::Recovered;
 pub(crate) use self::findings::Ended;
-pub(crate) use self::network::HttpNetwork;
 #[cfg(feature = "stepped")]
 pub(crate) use self::network::Wait;
+pub(crate) use self::network::{HttpNetwork, listed_as};
 pub(crate) use self::startup::Startup;
 use super::Storage;
 use super::bootstrap::{engine_options, wal_options};
@@ -63,6 +66,12 @@ impl<'a> Repair<'a> {
             wal: wal_options(config),
         };
         Self { config, files }
+    }
+
+    /// The same files with other flags.
+    pub(crate) fn with_config<'c>(&self, config: &'c Config) -> Repair<'c> {
+        let files = self.files.clone();
+        Repair { config, files }
     }
 
     pub(crate) fn own_urls(&self) -> Vec<String> {

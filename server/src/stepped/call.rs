@@ -27,7 +27,7 @@ use varve_rpc::{
 use varve_state::apply::compat::{minor, one_below};
 
 use super::Member;
-use super::auth::AuthRequest;
+use super::auth::{AuthRequest, ROOT};
 use crate::api::Api;
 use crate::duties::versions;
 use crate::member::core::Core;
@@ -145,6 +145,26 @@ impl Member {
                 .await
                 .map(|_| Response::Done)
         })
+    }
+
+    /// Serves a unary call of the root user. The body of the response is its message, or the text of its error.
+    pub(super) fn serve_client(
+        &self,
+        method: Method,
+        message: Bytes,
+        send: impl FnOnce(http::Response<Bytes>) + Send + 'static,
+    ) {
+        let connection = self.connect(ROOT);
+        self.spawn(async move {
+            send(match connection.unary(method, message).await {
+                Ok(message) => http::Response::new(message),
+                Err(error) => {
+                    let mut response = http::Response::new(error.message().to_owned().into());
+                    *response.status_mut() = http::StatusCode::INTERNAL_SERVER_ERROR;
+                    response
+                }
+            });
+        });
     }
 
     /// Begins a streaming call with one request.

@@ -6,11 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{Request, Response};
+use futures_util::future::BoxFuture;
+use http::{HeaderMap, Request, Response};
 use tokio::sync::oneshot;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::StateExport;
-use varve_rpc::RpcError;
+use varve_rpc::{Method, RpcError};
 use varve_snap::Snapshotter;
 use varve_state::StartError;
 
@@ -19,6 +20,7 @@ use super::network::{Content, Outbox, collect, respond};
 use super::{Call, Member, Reply, poll};
 use crate::listen::peer_http::{NothingYet, export_response};
 use crate::peers::client::PeerClient;
+use crate::peers::cluster_api::{CallError, ClusterApi};
 use crate::peers::routes::{self, Early};
 use crate::start::repair::{HttpNetwork, Repair, Wait};
 
@@ -26,6 +28,7 @@ use crate::start::repair::{HttpNetwork, Repair, Wait};
 const PIECE_BYTES: usize = 4096;
 /// The step in which timeouts pass.
 const STEP: Duration = Duration::from_millis(500);
+const CALL_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// What a process that is not running yet tells its peers.
 #[derive(Clone, Copy, Debug)]
@@ -104,6 +107,32 @@ pub(super) fn network<'a>(
     Ok(HttpNetwork::with_wait(repair, client, wait))
 }
 
+/// Calls to the client API travel as requests to the peer URL.
+impl ClusterApi for PeerClient {
+    fn unary<'a>(
+        &'a self,
+        url: &'a str,
+        method: Method,
+        request: Vec<u8>,
+    ) -> BoxFuture<'a, Result<Bytes, CallError>> {
+        Box::pin(async move {
+            let content = (HeaderMap::new(), request.into());
+            let response = self.ask(
+                http::Method::POST,
+                url,
+                method.path(),
+                content,
+                CALL_TIMEOUT,
+            );
+            match response.await {
+                Ok(response) if response.status.is_success() => Ok(response.body),
+                Ok(response) => Err(CallError::from_message(response.text())),
+                Err(error) => Err(CallError::Failed(error.to_string())),
+            }
+        })
+    }
+}
+
 fn exchange(
     peers: &mut dyn Peers,
     url: &str,
@@ -126,9 +155,11 @@ fn exchange(
         member.set_connected(|id| peers.is_connected(url, id));
     }
     let ((sender, mut response), (done, is_done)) = (oneshot::channel(), oneshot::channel());
-    member.serve_peer(request, move |whole| {
-        drop((sender.send(whole), done.send(super::Response::Done)));
-    });
+    let send = move |whole| drop((sender.send(whole), done.send(super::Response::Done)));
+    match Method::from_path(&path) {
+        Ok(method) => member.serve_client(method, request.into_body(), send),
+        Err(_) => member.serve_peer(request, send),
+    }
     member.run_with(peers);
     let mut call: Call = Box::pin(async { Ok(is_done.await.map_err(|_| RpcError::Stopped)?) });
     if poll(&mut call).or_else(|| peers.complete(call)).is_some() {

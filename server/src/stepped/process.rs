@@ -13,7 +13,7 @@ use varve_vfs::DynFs;
 use super::direct::{Announcement, Peers, network};
 use super::open::{self, repair};
 use super::{Member, Numbers, Seeded, Settings, V2Store};
-use crate::config::{Config, InitialCluster, Url};
+use crate::config::{Config, InitialCluster, JoinConfig, Url};
 use crate::duties::archive::ArchiveTap;
 use crate::duties::promotion::promotes_itself;
 use crate::duties::{scrub, versions};
@@ -21,8 +21,9 @@ use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::peers::routes::Early;
 use crate::start::archiving::archiver;
+use crate::start::enroll::Enrollment;
 use crate::start::join::FirstStart;
-use crate::start::repair::{Ended, HttpNetwork, Repair, Startup};
+use crate::start::repair::{Ended, HttpNetwork, Repair};
 use crate::start::replica::refuse_removed;
 
 /// The server's flags of the same names.
@@ -38,6 +39,9 @@ pub struct Flags {
     pub wal_dir: Option<PathBuf>,
     pub auto_rejoin: bool,
     pub force_new_cluster: bool,
+    /// Peer URLs, at which the simulator also serves the client API.
+    #[doc(hidden)]
+    pub join: String,
 }
 
 /// Puts an observer around a member's state machine.
@@ -73,7 +77,7 @@ pub struct Process {
     config: Config,
     transport: Arc<dyn Transport>,
     /// `None` before the first round.
-    startup: Option<Startup>,
+    enrollment: Option<Enrollment>,
     early: Early,
     simulation: Option<Simulation>,
     member: Option<Member>,
@@ -112,12 +116,18 @@ impl Process {
         };
         let url = Url::parse(&flags.initial_advertise_peer_url);
         let cluster = InitialCluster::parse(&flags.initial_cluster);
+        let urls = Url::parse_list(&flags.join).map_err(StartError::Other)?;
+        let join = (!urls.is_empty()).then(|| JoinConfig {
+            urls,
+            ..JoinConfig::default()
+        });
         let config = Config {
             name: flags.name.clone(),
             initial_advertise_peer_urls: vec![url.map_err(StartError::Other)?],
             initial_cluster: cluster.map_err(StartError::Other)?,
             initial_cluster_token: flags.initial_cluster_token.clone(),
-            initial_cluster_is_new: flags.initial_cluster_is_new,
+            initial_cluster_is_new: flags.initial_cluster_is_new && join.is_none(),
+            join,
             wal_dir: flags.wal_dir.clone(),
             auto_rejoin: flags.auto_rejoin,
             force_new_cluster: flags.force_new_cluster,
@@ -127,7 +137,7 @@ impl Process {
             settings,
             config,
             transport,
-            startup: None,
+            enrollment: None,
             early: Early::Unknown,
             simulation: None,
             member: None,
@@ -174,28 +184,35 @@ impl Process {
         waited: Duration,
     ) -> Result<(), StartError> {
         let repair = repair(fs, &self.settings, &self.config);
-        let mut startup = match self.startup.take() {
-            Some(startup) => startup,
-            None => repair.resume().map(|_| Startup::default())?,
+        let mut enrollment = match self.enrollment.take() {
+            Some(enrollment) => enrollment,
+            None => repair.resume().map(|_| Enrollment::default())?,
         };
         let network = network(&repair, peers)?;
-        while let Some(recovered) = startup.recover(&repair, &network, waited)? {
+        while let Some(recovered) =
+            enrollment.recover(&repair, (&network, &network.client), waited)?
+        {
             if recovered.is_repaired {
                 self.damage.get_or_insert("they were replaced".to_owned());
             }
-            match self.open(&repair, &network, recovered.first.as_ref()) {
+            let config = enrollment.config(&self.config);
+            match self.open(
+                &repair.with_config(&config),
+                &network,
+                recovered.first.as_ref(),
+            ) {
                 Ok((member, archiver)) => {
                     (self.member, self.archiver) = (Some(member), archiver);
                     return Ok(());
                 }
                 Err(error) => {
                     let text = error.to_string();
-                    startup.failed(&repair, error)?;
+                    enrollment.startup.failed(&repair, error)?;
                     self.damage.get_or_insert(text);
                 }
             }
         }
-        (self.startup, self.early) = (Some(startup), network.early.get());
+        (self.enrollment, self.early) = (Some(enrollment), network.early.get());
         Ok(())
     }
 

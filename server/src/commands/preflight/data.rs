@@ -40,7 +40,7 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
     found
 }
 
-fn with_advice(error: &StartError) -> String {
+pub(super) fn with_advice(error: &StartError) -> String {
     match error.advice() {
         Some(advice) => format!("{error}; {advice}"),
         None => error.to_string(),

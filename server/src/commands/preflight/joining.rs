@@ -1,4 +1,4 @@
-//! Checks a new member against the cluster that it will join, before or after `member add`. Only sends GET requests.
+//! Checks a new member against the cluster that it will join, before or after `member add`. It only reads.
 use std::io::ErrorKind;
 use std::net::TcpListener;
 
@@ -15,7 +15,10 @@ use super::settings;
 use crate::config::{CompatVersion, Config};
 use crate::member::remote::{downgrade_enabled, fetch_versions};
 use crate::peers::client::PeerClient;
-use crate::start::join::{assign_ids, same_urls};
+use crate::peers::cluster_api::Grpc;
+use crate::start::enroll::roster::{Roster, Setback, with_peers};
+use crate::start::join::assign_ids;
+use crate::start::repair::listed_as;
 
 /// Whether the flags describe a member that has no data and is meant to join a cluster.
 pub(super) fn applies(config: &Config) -> bool {
@@ -29,6 +32,22 @@ pub(super) fn applies(config: &Config) -> bool {
             Err(error) => error.kind() == ErrorKind::NotFound,
         });
     is_empty && (!config.initial_cluster_is_new || config.serve_as_learner)
+}
+
+/// With `--join`, puts the cluster's members in `config`.
+pub(super) async fn find_members(config: &mut Config) -> Result<(), String> {
+    if config.join.is_none() {
+        return Ok(());
+    }
+    let roster = Roster::fetch(config, &Grpc(config)).await;
+    let roster = roster.map_err(|setback| match setback {
+        Setback::Wait(cause) => format!("failed to get the member list: {cause}"),
+        Setback::Stop(error) => super::data::with_advice(&error),
+    })?;
+    let members: Vec<_> = roster.cluster.members().cloned().collect();
+    let own = listed_as(&members, &Topology::new(config, None).own_urls).await;
+    *config = with_peers(config, &roster.peers(own.map(|own| own.id)));
+    Ok(())
 }
 
 /// Updates `config` with the cluster's version. Returns the error that prevented the remaining checks.
@@ -131,12 +150,8 @@ async fn find_or_add(
     report: &mut Report,
 ) -> Result<u64, String> {
     let (urls, cluster_id) = (&topology.own_urls, cluster.cluster_id);
-    for member in cluster.members() {
-        if !member.peer_urls.iter().any(|url| urls.contains(url))
-            && !same_urls(&member.peer_urls, urls).await
-        {
-            continue;
-        }
+    let members: Vec<_> = cluster.members().cloned().collect();
+    if let Some(member) = listed_as(&members, urls).await {
         let id = member.id;
         if !member.name.is_empty() || !member.client_urls.is_empty() {
             return Err(format!(
@@ -156,8 +171,12 @@ async fn find_or_add(
         }
         return Ok(id);
     }
+    let next = match config.join {
+        Some(_) => "it would add itself, which needs the root role if authentication is enabled",
+        None => "add it with 'member add --learner'",
+    };
     report.note(format!(
-        "cluster {cluster_id:x} does not list this member yet; add it with 'member add --learner'"
+        "cluster {cluster_id:x} does not list this member yet; {next}"
     ));
     let id = member_id(urls, "preflight", None);
     cluster.restore_member(Member {

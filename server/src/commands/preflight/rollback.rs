@@ -1,4 +1,4 @@
-//! The etcd flags that replace `--certs-dir` and `--advertise-host`.
+//! The etcd flags that replace `--certs-dir`, `--advertise-host` and `--join`.
 use varve_settings::flags::declaration;
 use varve_settings::syntax::Kind;
 use varve_state::directory::shell;
@@ -9,7 +9,7 @@ use crate::listen::http::command_line::redact;
 
 pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], report: &mut Report) {
     let implied = &config.implied_flags;
-    if implied.is_empty() {
+    if implied.is_empty() && config.join.is_none() {
         return;
     }
     let is_file = |warning: &Warning| matches!(warning, Warning::FromFile { .. });
@@ -25,9 +25,11 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
             })
         });
         let keys = keys.collect::<Vec<_>>().join(", ");
-        report.note(format!(
-            "etcd needs these keys in the configuration file: {keys}"
-        ));
+        if !keys.is_empty() {
+            report.note(format!(
+                "etcd needs these keys in the configuration file: {keys}"
+            ));
+        }
         return;
     }
     let implied = implied

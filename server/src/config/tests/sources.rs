@@ -77,6 +77,7 @@ fn prerequisites(name: &str) -> &'static [&'static str] {
             &["discovery-endpoints", "discovery-token", "discovery-user"]
         }
         _ if name.starts_with("distributed-") => &["enable-distributed-tracing"],
+        _ if name.starts_with("join-") => &["join", "join-cert-file", "join-key-file"],
         _ if name.starts_with("peer-") => &[
             "peer-cert-file",
             "peer-key-file",

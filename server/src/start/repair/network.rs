@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use tokio::runtime::Handle;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Snapshot;
+use varve_raftnode::membership::Member;
 use varve_snap::Snapshotter;
 use varve_state::StartError;
 use varve_state::database::check_received;
@@ -20,7 +21,6 @@ use varve_vfs::DynFs;
 
 use super::Repair;
 use super::execute::Recovered;
-use super::startup::Startup;
 use super::survey::{Network, Reached, Response, listed_at};
 use crate::member::remote;
 use crate::peers::client::{PeerClient, PeerError};
@@ -88,16 +88,15 @@ impl<'a> HttpNetwork<'a> {
         future.take_output().expect("the wait completes the future")
     }
 
-    /// Repeats [`Startup::recover`] until the member can start.
+    /// Repeats `round`, whose argument is the time waited so far, until the member can start.
     pub(crate) fn recover(
         &self,
-        repair: &Repair<'_>,
-        startup: &mut Startup,
+        mut round: impl FnMut(Duration) -> Result<Option<Recovered>, StartError>,
         is_stopped: &dyn Fn() -> bool,
     ) -> Result<Recovered, StartError> {
         let (began, mut pause) = (Instant::now(), PAUSES.0);
         loop {
-            if let Some(recovered) = startup.recover(repair, self, began.elapsed())? {
+            if let Some(recovered) = round(began.elapsed())? {
                 return Ok(recovered);
             }
             if is_stopped() {
@@ -135,18 +134,7 @@ impl<'a> HttpNetwork<'a> {
             Some(history) => history.members.clone(),
             None => cluster.members().cloned().collect(),
         };
-        let mut listed = listed_at(&members, &self.own_urls);
-        if listed.is_none() {
-            // As in etcd, a host name and its address are the same URL.
-            let lookups = members.iter().map(async |member| {
-                let same = same_urls(&member.peer_urls, &self.own_urls);
-                tokio::time::timeout(PROBE_TIMEOUT, same)
-                    .await
-                    .unwrap_or(false)
-            });
-            let position = join_all(lookups).await.into_iter().position(|same| same);
-            listed = position.map(|position| members[position].clone());
-        }
+        let listed = listed_as(&members, &self.own_urls).await;
         Ok(Response::Running(Box::new(Reached {
             url: url.to_owned(),
             cluster_id: cluster.cluster_id,
@@ -203,6 +191,18 @@ impl<'a> HttpNetwork<'a> {
         file.commit()?;
         Ok(snapshot)
     }
+}
+
+/// The member that has one of `urls`. As in etcd, a host name and its address are the same URL.
+pub(crate) async fn listed_as(members: &[Member], urls: &[String]) -> Option<Member> {
+    if let Some(own) = listed_at(members, urls) {
+        return Some(own);
+    }
+    let lookups = members.iter().map(async |member| {
+        let same = tokio::time::timeout(PROBE_TIMEOUT, same_urls(&member.peer_urls, urls));
+        same.await.unwrap_or(false).then(|| member.clone())
+    });
+    join_all(lookups).await.into_iter().flatten().next()
 }
 
 impl Network for HttpNetwork<'_> {

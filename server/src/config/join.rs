@@ -1,0 +1,47 @@
+//! `--join` and its credentials.
+use std::path::PathBuf;
+
+use varve_settings::flags::Flags;
+use varve_settings::{ConfigError, ProxyMode};
+use varve_syntax::Url;
+use varve_tls::directory;
+
+/// The files are read only by a member without data, so they can be deleted once it has joined.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct JoinConfig {
+    /// Client URLs of the cluster.
+    pub(crate) urls: Vec<Url>,
+    /// A certificate and its key.
+    pub(crate) certificate: Option<(PathBuf, PathBuf)>,
+    pub(crate) password_file: Option<PathBuf>,
+    pub(crate) trusted_ca: Option<PathBuf>,
+    pub(crate) certs_dir: Option<PathBuf>,
+}
+
+pub(super) fn read(flags: &Flags, has_discovery: bool) -> Result<Option<JoinConfig>, ConfigError> {
+    let Some(urls) = flags.join.clone().filter(|urls| !urls.is_empty()) else {
+        return Ok(None);
+    };
+    let invalid = |text: &str| Err(ConfigError::Invalid(text.to_owned()));
+    if has_discovery || super::http_proxy::read(flags).mode != ProxyMode::Off {
+        return invalid("--join cannot be used with discovery or --proxy");
+    }
+    let path = |flag: &Option<String>| {
+        let given = flag.as_deref().filter(|path| !path.is_empty());
+        given.map(PathBuf::from)
+    };
+    let (cert, key) = (path(&flags.join_cert_file), path(&flags.join_key_file));
+    if cert.is_some() != key.is_some() {
+        return invalid("--join-cert-file and --join-key-file must be set together");
+    }
+    let certs_dir = path(&flags.certs_dir);
+    Ok(Some(JoinConfig {
+        urls,
+        certificate: cert.zip(key),
+        password_file: path(&flags.join_password_file),
+        trusted_ca: path(&flags.join_trusted_ca_file)
+            .or_else(|| path(&flags.trusted_ca_file))
+            .or_else(|| certs_dir.as_deref().map(directory::ca)),
+        certs_dir,
+    }))
+}

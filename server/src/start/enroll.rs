@@ -1,0 +1,203 @@
+//! `--join`: a member without data adds itself to a cluster as a learner (`docs/adr/0025-join.md`).
+//!
+//! This precedes each round of the [recovery](super::repair), and supplies what `member add` would have printed. The
+//! learner's [promotion](crate::duties::promotion) follows once it has caught up.
+pub(crate) mod roster;
+mod step;
+
+use std::borrow::Cow;
+use std::time::Duration;
+
+use varve_raftnode::membership::Cluster;
+use varve_rpc::RpcError;
+use varve_state::StartError;
+
+use self::roster::{Roster, Setback, with_peers};
+use self::step::{Step, Traces, next_step};
+use super::advice;
+use super::join::{FirstStart, is_compatible};
+use super::repair::survey::Network as _;
+use super::repair::{HttpNetwork, REJOIN_WAIT, Recovered, Repair, Startup, listed_as};
+use crate::config::Config;
+use crate::member::join_record::JoinRecord;
+use crate::member::remote;
+use crate::peers::client::PeerClient;
+use crate::peers::cluster_api::{CallError, ClusterApi};
+use crate::peers::routes::Early;
+use crate::seeded::RecoveryBug;
+
+const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// One start of a process.
+#[derive(Debug, Default)]
+pub(crate) struct Enrollment {
+    pub(crate) startup: Startup,
+    /// The other members, once the record or the cluster has named them.
+    peers: Option<String>,
+    rounds: usize,
+    next_log: Duration,
+}
+
+impl Enrollment {
+    /// The flags, with the other members in `--initial-cluster`.
+    pub(crate) fn config<'a>(&self, config: &'a Config) -> Cow<'a, Config> {
+        let completed = |peers| Cow::Owned(with_peers(config, peers));
+        self.peers
+            .as_deref()
+            .map_or(Cow::Borrowed(config), completed)
+    }
+
+    /// Like [`Startup::recover`], which it is without `--join`.
+    pub(crate) fn recover(
+        &mut self,
+        repair: &Repair<'_>,
+        (network, api): (&HttpNetwork<'_>, &dyn ClusterApi),
+        waited: Duration,
+    ) -> Result<Option<Recovered>, StartError> {
+        if repair.config.join.is_none() {
+            return self.startup.recover(repair, network, waited);
+        }
+        let first = if repair.is_blank()? {
+            network.announce(Early::NoData);
+            match self.enroll(repair, network, api) {
+                Ok(first) => first,
+                Err(Setback::Stop(error)) => return Err(error),
+                Err(Setback::Wait(reason)) => return self.wait(&reason, waited).map(|()| None),
+            }
+        } else {
+            // These URLs are only a fallback for a member that has not caught up, so they must not prevent a start.
+            let record = JoinRecord::read(&repair.fs, &repair.dir).ok().flatten();
+            self.peers = record.map(|record| record.peers);
+            None
+        };
+        let config = self.config(repair.config);
+        let repair = repair.with_config(&config);
+        let Some(mut recovered) = self.startup.recover(&repair, network, waited)? else {
+            return Ok(None);
+        };
+        recovered.first = recovered.first.or(first);
+        Ok(Some(recovered))
+    }
+
+    fn wait(&mut self, reason: &str, waited: Duration) -> Result<(), StartError> {
+        if waited >= REJOIN_WAIT {
+            let what = format!("failed to join the cluster: {reason}");
+            return Err(StartError::unrecovered(None, what, advice::JOIN_URLS));
+        }
+        if waited >= self.next_log {
+            self.next_log = waited + LOG_INTERVAL;
+            tracing::warn!(reason, "this member cannot join the cluster yet; retrying");
+        }
+        Ok(())
+    }
+
+    /// Returns this member's identity, or `None` if it has to rejoin.
+    fn enroll(
+        &mut self,
+        repair: &Repair<'_>,
+        network: &HttpNetwork<'_>,
+        api: &dyn ClusterApi,
+    ) -> Result<Option<FirstStart>, Setback> {
+        let (config, own_urls) = (repair.config, repair.own_urls());
+        if config.force_new_cluster {
+            let what = "--force-new-cluster is set, but the data directory is empty";
+            return Err(Setback::stop(what, "check --data-dir, or remove that flag"));
+        }
+        let traces = Traces {
+            record: JoinRecord::read(&repair.fs, &repair.dir)?,
+            rejoined_cluster: repair.journal()?.cluster_id,
+        };
+        let mut roster = network.block_on(Roster::fetch(config, api))?;
+        let members: Vec<_> = roster.cluster.members().cloned().collect();
+        let listed = network.block_on(listed_as(&members, &own_urls));
+        let own_id = listed.as_ref().map(|own| own.id);
+        let mut record = JoinRecord {
+            cluster_id: roster.cluster.cluster_id,
+            member_id: None,
+            promotes: !config.serve_as_learner,
+            peers: roster.peers(own_id),
+        };
+        let id = match next_step(config, &roster.cluster, listed.as_ref(), &traces) {
+            Step::Stop(what, advice) => return Err(Setback::stop(&what, advice)),
+            Step::Wait(reason) => return Err(Setback::Wait(reason)),
+            Step::Rejoin => {
+                self.peers = Some(record.peers);
+                return Ok(None);
+            }
+            Step::Start { id, promotes } => {
+                network.block_on(check_peers(config, &network.client, &roster.cluster, id))?;
+                record.promotes = promotes;
+                id
+            }
+            Step::Add => {
+                network.block_on(check_peers(config, &network.client, &roster.cluster, 0))?;
+                // After a crash, this tells the new learner from one that an operator has added.
+                if !RecoveryBug::JoinRecordedLate.is_enabled() {
+                    record.write(&repair.fs, &repair.dir)?;
+                }
+                // Each member checks its own connections before it accepts the change.
+                self.rounds += 1;
+                let url = roster.urls[self.rounds % roster.urls.len()].clone();
+                match network.block_on(roster.add_learner(api, &url, own_urls)) {
+                    Ok(id) => id,
+                    Err(error) => {
+                        if is_not_added(&error, &traces) {
+                            JoinRecord::remove(&repair.fs, &repair.dir)?;
+                        }
+                        return Err(Setback::of_call(&url, &error));
+                    }
+                }
+            }
+        };
+        (record.member_id, record.peers) = (Some(id), roster.peers(Some(id)));
+        if traces.record.as_ref() != Some(&record) {
+            record.write(&repair.fs, &repair.dir)?;
+            tracing::info!(
+                local_member_id = %format_args!("{id:x}"),
+                promotes_itself = record.promotes,
+                "the cluster has added this member"
+            );
+        }
+        self.peers = Some(record.peers);
+        let others = roster.cluster.members().filter(|member| member.id != id);
+        Ok(Some(FirstStart {
+            id,
+            cluster_id: record.cluster_id,
+            initial: Vec::new(),
+            remotes: others.cloned().collect(),
+        }))
+    }
+}
+
+/// Whether a failed request proves that a learner at this member's URLs is not of its own making.
+fn is_not_added(error: &CallError, traces: &Traces) -> bool {
+    match error {
+        CallError::Denied(_) => true,
+        CallError::Failed(cause) => {
+            cause == RpcError::PeerUrlExist.text() && traces.record.is_none()
+        }
+    }
+}
+
+/// A learner that cannot run would keep its slot until an operator removes it.
+async fn check_peers(
+    config: &Config,
+    client: &PeerClient,
+    cluster: &Cluster,
+    own: u64,
+) -> Result<(), Setback> {
+    let others = cluster.voters().filter(|member| member.id != own);
+    let urls = others.flat_map(|member| &member.peer_urls);
+    let is_reached = remote::first(urls.map(async |url| {
+        let found = remote::fetch_cluster(client, url, config.request_timeout(), true).await?;
+        (found.cluster_id == cluster.cluster_id).then_some(())
+    }));
+    let cause = if is_reached.await.is_none() {
+        "no member responds at its peer URL; check the firewall and the peer certificates"
+    } else if !is_compatible(config, client, cluster, own, config.request_timeout()).await {
+        "the cluster's version is undecided, or this member does not support it; check --compat-version"
+    } else {
+        return Ok(());
+    };
+    Err(Setback::Wait(cause.to_owned()))
+}

@@ -1,0 +1,162 @@
+//! The member list, as the URLs in `--join` report it.
+use futures_util::future::join_all;
+use varve_proto::etcdserverpb::{
+    self, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+};
+use varve_proto::prost::Message;
+use varve_raftnode::membership::{Cluster, Member};
+use varve_rpc::Method;
+use varve_state::StartError;
+
+use crate::config::{Config, InitialCluster, Url};
+use crate::peers::cluster_api::{CallError, ClusterApi};
+use crate::start::advice;
+
+/// Why a round of requests made no progress.
+#[derive(Debug)]
+pub(crate) enum Setback {
+    Wait(String),
+    Stop(StartError),
+}
+
+impl From<StartError> for Setback {
+    fn from(error: StartError) -> Self {
+        Self::Stop(error)
+    }
+}
+
+impl Setback {
+    pub(super) fn stop(what: &str, advice: &'static str) -> Self {
+        let what = format!("failed to join the cluster: {what}");
+        Self::Stop(StartError::unrecovered(None, what, advice))
+    }
+
+    pub(super) fn of_call(url: &str, error: &CallError) -> Self {
+        let what = format!("{url}: {error}");
+        match error {
+            CallError::Denied(_) => Self::stop(&what, advice::JOIN_CREDENTIALS),
+            CallError::Failed(_) => Self::Wait(what),
+        }
+    }
+}
+
+pub(crate) struct Roster {
+    pub(crate) cluster: Cluster,
+    /// The URLs that have responded. There is at least one.
+    pub(super) urls: Vec<String>,
+}
+
+async fn call<T: Message + Default>(
+    api: &dyn ClusterApi,
+    url: &str,
+    method: Method,
+    request: impl Message,
+) -> Result<T, CallError> {
+    let response = api.unary(url, method, request.encode_to_vec()).await?;
+    T::decode(response).map_err(|error| CallError::Failed(error.to_string()))
+}
+
+fn cluster(id: u64, members: Vec<etcdserverpb::Member>) -> Cluster {
+    let mut cluster = Cluster::new(id, 0);
+    for member in members {
+        cluster.restore_member(Member {
+            id: member.id,
+            peer_urls: member.peer_urls,
+            is_learner: member.is_learner,
+            name: member.name,
+            client_urls: member.client_urls,
+        });
+    }
+    cluster
+}
+
+impl Roster {
+    /// Asks every URL. Those that respond must agree.
+    pub(crate) async fn fetch(config: &Config, api: &dyn ClusterApi) -> Result<Self, Setback> {
+        let urls = config.join.iter().flat_map(|join| &join.urls);
+        // All members can have the same list.
+        let urls = urls.filter(|url| !config.advertise_client_urls.contains(url));
+        let urls: Vec<_> = urls.map(Url::to_string).collect();
+        if urls.is_empty() {
+            return Err(Setback::stop(
+                "--join lists only this member",
+                advice::JOIN_URLS,
+            ));
+        }
+        let request = MemberListRequest { linearizable: true };
+        let ask = |url| call::<MemberListResponse>(api, url, Method::MemberList, request);
+        let responses = join_all(urls.iter().map(String::as_str).map(ask)).await;
+        let (mut lists, mut failures, mut denial) = (Vec::new(), Vec::new(), None);
+        for (url, response) in urls.into_iter().zip(responses) {
+            match response {
+                Ok(MemberListResponse { header, members }) => {
+                    lists.push((url, cluster(header.unwrap_or_default().cluster_id, members)));
+                }
+                Err(error) => match Setback::of_call(&url, &error) {
+                    Setback::Wait(failure) => failures.push(failure),
+                    stop @ Setback::Stop(_) => denial = Some(stop),
+                },
+            }
+        }
+        // It may come from another cluster, so it counts even if other URLs respond.
+        denial.map_or(Ok(()), Err)?;
+        let Some((first_url, first)) = lists.pop() else {
+            return Err(Setback::Wait(failures.join("; ")));
+        };
+        let ids = |cluster: &Cluster| cluster.members().map(|m| m.id).collect::<Vec<_>>();
+        for (url, other) in &lists {
+            if other.cluster_id != first.cluster_id {
+                let what = format!("{url} and {first_url} belong to different clusters");
+                return Err(Setback::stop(&what, advice::JOIN_URLS));
+            }
+            // This lasts if one is a clone or a restore, which has the same cluster ID.
+            if ids(other) != ids(&first) {
+                let what = format!("{url} and {first_url} list different members");
+                return Err(Setback::Wait(what));
+            }
+        }
+        Ok(Self {
+            cluster: first,
+            urls: (lists.into_iter().map(|(url, _)| url).chain([first_url])).collect(),
+        })
+    }
+
+    /// Adds a learner through `url`, and returns its ID.
+    pub(super) async fn add_learner(
+        &mut self,
+        api: &dyn ClusterApi,
+        url: &str,
+        peer_urls: Vec<String>,
+    ) -> Result<u64, CallError> {
+        let request = MemberAddRequest {
+            peer_urls,
+            is_learner: true,
+        };
+        let response: MemberAddResponse = call(api, url, Method::MemberAdd, request).await?;
+        let invalid = || CallError::Failed("the response has no member".to_owned());
+        let id = response.member.ok_or_else(invalid)?.id;
+        self.cluster = cluster(self.cluster.cluster_id, response.members);
+        Ok(id)
+    }
+
+    /// The members other than `own`, in the syntax of `--initial-cluster`. Names can be empty or equal, so it has the IDs.
+    pub(crate) fn peers(&self, own: Option<u64>) -> String {
+        let others = self.cluster.members().filter(|m| Some(m.id) != own);
+        let entries = others.flat_map(|member| {
+            let urls = member.peer_urls.iter();
+            urls.map(|url| format!("{:x}={url}", member.id))
+        });
+        entries.collect::<Vec<_>>().join(",")
+    }
+}
+
+/// The flags, as if `--initial-cluster` listed `peers` and this member.
+pub(crate) fn with_peers(config: &Config, peers: &str) -> Config {
+    let own = InitialCluster::single(&config.name, &config.initial_advertise_peer_urls);
+    let mut config = config.clone();
+    match InitialCluster::parse(&format!("{own},{peers}")) {
+        Ok(cluster) => config.initial_cluster = cluster,
+        Err(error) => tracing::warn!(error, "ignoring the cluster's peer URLs"),
+    }
+    config
+}
