@@ -4,6 +4,7 @@
 //! member has a supervisor thread that owns its tokio runtimes, so the handles work with or without an async runtime.
 mod bound;
 mod builder;
+mod from_db;
 #[cfg(any(test, feature = "fuzzing"))]
 pub(crate) mod fuzzing;
 mod server;

@@ -84,3 +84,7 @@ pub use varve_telemetry::profile::heap;
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/src/embedding-the-server.md")]
 struct Pages;
+
+#[cfg(doctest)]
+#[doc = include_str!("../../docs/guide/src/db-to-cluster.md")]
+struct DbToCluster;

@@ -27,8 +27,8 @@ use crate::config::{Config, InitialCluster, Url};
 #[derive(Debug)]
 pub struct BoundServer {
     thread: MemberThread,
-    settings: Settings,
-    config: Config,
+    pub(super) settings: Settings,
+    pub(super) config: Config,
 }
 
 impl BoundServer {

@@ -1,6 +1,7 @@
 //! Members that run inside the test process.
 mod custom_engine;
 mod descriptors;
+mod from_db;
 
 use std::collections::BTreeSet;
 use std::net::{TcpListener, TcpStream};
