@@ -112,7 +112,7 @@ struct Writer {
     checksums: Option<ChecksumFile>,
     /// A standalone file's newest meta page has no token or is in the wrong slot, so the next commit could not be recovered.
     needs_meta: bool,
-    /// A standalone file was opened from the cache, which can hold what an earlier handle failed to sync.
+    /// The file was opened from the cache, which can hold what an earlier handle failed to sync.
     needs_sync: bool,
 }
 
@@ -226,7 +226,7 @@ impl BtreeEngine {
                 free_list,
                 checksums: log.map(|_| checksums),
                 needs_meta,
-                needs_sync: is_standalone,
+                needs_sync: !opened.is_new,
             }),
         })
     }
@@ -311,6 +311,16 @@ impl BtreeEngine {
             }
         }
         Ok(())
+    }
+
+    /// Makes the newest commit durable. It may not be if an earlier handle wrote it, and failed or was killed.
+    #[doc(hidden)]
+    pub fn make_durable(&self) -> Result<()> {
+        let mut writer = self.writer.lock();
+        if writer.needs_sync {
+            self.refuse_if_unusable(&writer)?;
+        }
+        self.sync_opened(&mut writer)
     }
 
     fn save_for_reopening(&self, writer: &mut Writer) -> Result<()> {

@@ -4,8 +4,8 @@
 //!
 //! # Failure model
 //! Creation writes four pages and syncs them. A crash in between leaves a file of at most that length in
-//! which every byte is the new file's or zero; such a file holds nothing and is written again. Any other
-//! file without a valid meta is refused, and nothing is written to it.
+//! which every byte is the new file's or zero; such a file holds nothing and is written again. That includes a
+//! complete one, whose sync may have failed. Any other file without a valid meta is refused, and nothing is written to it.
 use std::path::Path;
 use std::time::Duration;
 
@@ -24,6 +24,8 @@ pub(crate) struct Opened {
     pub(crate) file: Box<dyn File>,
     pub(crate) meta: Meta,
     pub(crate) file_len: u64,
+    /// Opening has written and synced all of it.
+    pub(crate) is_new: bool,
 }
 
 pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Opened> {
@@ -33,18 +35,16 @@ pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Op
     } else {
         OpenOptions::create()
     };
-    let existed = fs.exists(path).map_err(|e| Error::io("stat", path, e))?;
     let file = fs.open(path, how).map_err(|e| Error::io("open", path, e))?;
     lock(&*file, path, options.lock_wait)?;
     let mut len = file.len().map_err(|e| Error::io("stat", path, e))?;
-    if !options.read_only && (len == 0 || is_interrupted_creation(&*file, path, len, options)?) {
+    let is_new = !options.read_only && (len == 0 || is_unused(&*file, path, len, options)?);
+    if is_new {
         let image = fresh_image(options.page_size);
         file.write_all_at(&image, 0)
             .map_err(|e| Error::io("write", path, e))?;
         file.sync_data().map_err(|e| Error::io("sync", path, e))?;
         len = file.len().map_err(|e| Error::io("stat", path, e))?;
-    }
-    if !existed {
         fs.sync_dir(&parent_dir(path))
             .map_err(|e| Error::io("sync the parent directory of", path, e))?;
     }
@@ -54,6 +54,7 @@ pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Op
         file,
         meta,
         file_len: len,
+        is_new,
     })
 }
 
@@ -108,12 +109,8 @@ fn fresh_image(page_size: u32) -> Vec<u8> {
     image
 }
 
-fn is_interrupted_creation(
-    file: &dyn File,
-    path: &Path,
-    len: u64,
-    options: &BtreeOptions,
-) -> Result<bool> {
+/// Whether the file has nothing but some or all of a fresh image.
+fn is_unused(file: &dyn File, path: &Path, len: u64, options: &BtreeOptions) -> Result<bool> {
     let image = fresh_image(options.page_size);
     if len > image.len() as u64 {
         return Ok(false);
@@ -121,7 +118,7 @@ fn is_interrupted_creation(
     let mut have = vec![0; usize::try_from(len).unwrap_or(0)];
     file.read_exact_at(&mut have, 0)
         .map_err(|e| Error::io("read", path, e))?;
-    Ok(have != image && have.iter().zip(&image).all(|(h, i)| *h == 0 || h == i))
+    Ok(have.iter().zip(&image).all(|(h, i)| *h == 0 || h == i))
 }
 
 fn read_meta(file: &dyn File, path: &Path, offset: u64, len: u64) -> Result<MetaAt> {

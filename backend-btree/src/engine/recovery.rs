@@ -6,8 +6,9 @@ use std::path::Path;
 
 use varve_backend::bbolt::{META_LEN, Meta};
 use varve_backend::{Error, Result};
-use varve_vfs::{File, Fs};
+use varve_vfs::File;
 
+use super::{BtreeEngine, Writer};
 use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::open::{Opened, check_meta};
 
@@ -66,16 +67,34 @@ pub(super) fn repair_meta(file: &dyn File, path: &Path, meta: &Meta, log: LogRef
     Ok(())
 }
 
-/// Makes the meta pages and the name of the checksum file durable. A page whose sync has failed must be written again.
-pub(super) fn sync_opened(fs: &dyn Fs, file: &dyn File, path: &Path, page_size: u64) -> Result<()> {
-    let sync = || {
-        for offset in [0, page_size] {
-            let mut page = [0; META_LEN + LogRef::LEN];
-            file.read_exact_at(&mut page, offset)?;
-            file.write_all_at(&page, offset)?;
+impl BtreeEngine {
+    /// Makes the opened commit durable, unless that is done. Call this before changing the file, because the last durable
+    /// commit may be the previous one.
+    pub(super) fn sync_opened(&self, writer: &mut Writer) -> Result<()> {
+        if !writer.needs_sync {
+            return Ok(());
         }
-        file.sync_data()?;
-        fs.sync_dir(&varve_vfs::parent_dir(path))
-    };
-    sync().map_err(|error| Error::io("sync", path, error))
+        let is_standalone = self.registry.newest().pages.generations.is_some();
+        let sync = || {
+            // A page whose sync has failed must be written again.
+            for offset in [0, self.page_size] {
+                let mut page = [0; META_LEN + LogRef::LEN];
+                self.file.read_exact_at(&mut page, offset)?;
+                self.file.write_all_at(&page, offset)?;
+            }
+            self.file.sync_data()?;
+            // The checksum file may have been renamed. The other modes recompute an outdated one.
+            if is_standalone {
+                self.fs.sync_dir(&varve_vfs::parent_dir(&self.path))?;
+            }
+            Ok(())
+        };
+        let synced = sync().map_err(|error| Error::io("sync", &self.path, error));
+        match &synced {
+            Ok(()) => writer.needs_sync = false,
+            Err(error) if is_standalone && error.is_shortage() => {}
+            Err(error) => writer.failure = Some(error.clone()),
+        }
+        synced
+    }
 }

@@ -57,6 +57,7 @@ impl BtreeEngine {
         if self.file_len.load(Ordering::Relaxed) <= len {
             return Ok(());
         }
+        self.sync_opened(writer)?;
         // Readers stop looking there before the bytes go away.
         self.file_len.store(len, Ordering::Relaxed);
         self.file.set_len(len).map_err(|e| {

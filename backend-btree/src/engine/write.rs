@@ -2,7 +2,6 @@
 use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
 use varve_backend::{Batch, Error, ErrorKind, Result, Stamp};
 
-use super::recovery::sync_opened;
 use super::{BtreeEngine, Writer};
 use crate::checksums::RunChecksum;
 use crate::checksums::file::{ChecksumFile, Commit, LogRef, Previous};
@@ -93,16 +92,7 @@ impl BtreeEngine {
 
     /// One commit. The caller has released the pages that readers no longer need.
     pub(super) fn commit_with(&self, writer: &mut Writer, request: Request<'_>) -> Result<Outcome> {
-        if writer.needs_sync {
-            sync_opened(&*self.fs, &*self.file, &self.path, self.page_size).inspect_err(
-                |error| {
-                    if !error.is_shortage() {
-                        writer.failure = Some(error.clone());
-                    }
-                },
-            )?;
-            writer.needs_sync = false;
-        }
+        self.sync_opened(writer)?;
         // Without a copy, opening falls back to the older meta page. It must name the current tree before pages are reused.
         if writer.needs_meta && !request.is_forced {
             let high_water = self.registry.newest().meta.high_water;

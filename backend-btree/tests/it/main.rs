@@ -22,6 +22,7 @@ mod lookups;
 mod meta_copy;
 mod model;
 mod readers;
+mod reopening;
 mod repack;
 mod repack_faults;
 mod salvage;

@@ -271,6 +271,7 @@ impl Db {
     /// ```
     pub fn flush(&self) -> Result<()> {
         self.commit_to_engine()?;
+        self.shared().sync_opened()?;
         self.handle.writer.take_rejection()
     }
 

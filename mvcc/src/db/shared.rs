@@ -3,7 +3,7 @@
 use std::ops::{Deref, DerefMut};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use parking_lot::{
@@ -264,7 +264,18 @@ impl Shared {
     pub(super) fn remove_log(&self, store: &Store) -> Result<()> {
         if let Some(log) = &self.log {
             store.backend().force_commit()?;
-            log.remove()?;
+            self.shortages.retry(|| log.remove())?;
+        }
+        Ok(())
+    }
+
+    /// Makes the previous session's last commit durable, if a shortage has prevented that so far.
+    pub(super) fn sync_opened(&self) -> Result<()> {
+        if let Some(log) = &self.log
+            && !self.is_read_only
+            && self.shortages.has_old_log.load(Ordering::Relaxed)
+        {
+            self.shortages.retry(|| log.sync_engine())?;
         }
         Ok(())
     }

@@ -117,6 +117,17 @@ impl Shortages {
         }
     }
 
+    /// Repeats `operation` with the reserve's space if the disk is full. A copy-on-write file system needs space to overwrite.
+    pub(super) fn retry(
+        &self,
+        operation: impl Fn() -> varve_backend::Result<()>,
+    ) -> varve_backend::Result<()> {
+        match operation() {
+            Err(error) if lacks_space(&error) && self.reserve.release() => operation(),
+            result => result,
+        }
+    }
+
     /// Returns whether the failed operation is worth repeating.
     fn relieve(&self, error: &varve_backend::Error, batch: Option<&Batch>) -> bool {
         self.has_occurred.store(true, Ordering::Release);

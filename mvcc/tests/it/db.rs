@@ -8,6 +8,7 @@ mod cold;
 mod collections;
 mod compression;
 mod crash;
+mod faults;
 mod files;
 mod footprint;
 mod index;

@@ -351,12 +351,17 @@ impl Log for WalLog {
         Ok(true)
     }
 
+    fn sync_engine(&self) -> Result<()> {
+        let engine = self.engine.upgrade().ok_or(ErrorKind::Closed)?;
+        engine.make_durable()
+    }
+
     fn remove(&self) -> Result<()> {
         self.close();
         let engine = self.engine.upgrade().ok_or(ErrorKind::Closed)?;
         match engine.mirror_meta() {
             // The checksum file has a copy of the meta page too, and deleting the log frees space.
-            Err(error) if error.is_shortage() => {}
+            Err(error) if error.is_shortage() => engine.make_durable()?,
             mirrored => mirrored?,
         }
         // A partly deleted log would look corrupt.
