@@ -44,21 +44,34 @@ pub fn write_file(fs: &dyn Fs, path: &Path, bytes: &[u8], mode: u32) -> io::Resu
     fs.sync_dir(&parent_dir(path))
 }
 
-/// Creates a directory and its missing parents with permission bits `mode`, and syncs each new directory entry.
+/// Creates a directory and its missing parents with permission bits `mode`, and makes their names durable, including one
+/// that an interrupted call has left.
 pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
-    let mut created = Vec::new();
-    let mut at = path.to_path_buf();
-    while !fs.exists(&at)? {
-        let parent = parent_dir(&at);
-        created.push(parent.clone());
-        if parent == at {
+    // Each level is durable before the next is created, so only the innermost existing one is in doubt.
+    let mut missing = Vec::new();
+    for level in path.ancestors().filter(|level| level.file_name().is_some()) {
+        if fs.exists(level)? {
+            sync_existing_name(fs, level)?;
             break;
         }
-        at = parent;
+        missing.push(level);
     }
-    fs.create_dir_all(path, mode)?;
-    // Outermost first: a crash in between leaves a shorter path, not a hole in it.
-    created.iter().rev().try_for_each(|dir| fs.sync_dir(dir))
+    for level in missing.into_iter().rev() {
+        fs.create_dir_all(level, mode)?;
+        fs.sync_dir(&parent_dir(level))?;
+    }
+    // This fails if `path` is a file.
+    fs.create_dir_all(path, mode)
+}
+
+/// The parent of a directory that someone else created may be unreadable, or on a file system that cannot sync, such as autofs.
+fn sync_existing_name(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    fs.sync_dir(&parent_dir(dir))
+        .or_else(|error| match error.kind() {
+            InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported => Ok(()),
+            _ => Err(error),
+        })
 }
 
 /// Creates a staging directory next to `path`, with permission bits `mode`. Fill it, and then call [`place_dir`] to

@@ -391,13 +391,7 @@ fn create_dir(fs: &DynFs, dir: &Path) -> Result<()> {
             return Err(open_error(dir, reason));
         }
     }
-    durable::create_dir_all(&**fs, dir, 0o700).map_err(io_error("create", dir))?;
-    // The directory may exist already without being durable.
-    match fs.sync_dir(&parent_dir(dir)) {
-        // A process may own the directory without being able to read its parent.
-        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
-        synced => synced.map_err(io_error("sync the parent directory of", dir)),
-    }
+    durable::create_dir_all(&**fs, dir, 0o700).map_err(io_error("create", dir))
 }
 
 /// `None` if nothing exists at `path`.

@@ -67,19 +67,24 @@ fn a_short_write_is_carried_on() {
 }
 
 #[test]
-fn directories_made_durably_survive_with_all_their_parents() {
-    let sim = SimFs::new();
-    durable::create_dir_all(&sim, Path::new("/x/y/z"), 0o700).unwrap();
-    for rule in CrashRule::ALL {
-        assert!(
-            sim.crash_image(rule, 7)
-                .exists(Path::new("/x/y/z"))
-                .unwrap()
-        );
+fn directories_are_durable_even_after_an_interrupted_attempt() {
+    let path = Path::new("/x/y/z");
+    for failure in 0.. {
+        let sim = SimFs::new();
+        sim.fail_at(sim.op_count() + failure, Fault::Enospc);
+        let is_complete = durable::create_dir_all(&sim, path, 0o700).is_ok();
+        if !is_complete {
+            sim.heal();
+            durable::create_dir_all(&sim, path, 0o700).unwrap();
+        }
+        for rule in CrashRule::ALL {
+            assert!(sim.crash_image(rule, 7).exists(path).unwrap(), "{failure}");
+        }
+        if is_complete {
+            assert!(failure > 3, "{failure}");
+            break;
+        }
     }
-    let before = sim.op_count();
-    durable::create_dir_all(&sim, Path::new("/x/y/z"), 0o700).unwrap();
-    assert_eq!(sim.op_count(), before, "what exists costs nothing");
 }
 
 /// What a copy of two files is expected to hold, or that there is none.

@@ -275,7 +275,6 @@ fn run(engine: EngineKind, seed: u64) {
         durable: 0,
         trace: vec![format!("{engine}, seed {seed}")],
     };
-    varve_vfs::durable::create_dir_all(&run.fixture.disk, "/data".as_ref(), 0o700).unwrap();
     run.run();
 }
 
