@@ -205,7 +205,26 @@ impl BtreeSalvage {
         visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), E>,
     ) -> Result<(), E> {
         let ids = self.file.ids().filter(|id| !self.consumed.contains(id));
-        for node in ids.filter_map(|id| self.file.node(id).ok()) {
+        self.read_nodes(ids.filter_map(|id| self.file.node(id).ok()), visit)
+    }
+
+    /// Calls `visit` with the pairs of every leaf that matches its checksum, whether the tree reaches it or not. A page
+    /// keeps its checksum when it is freed, so a pair was committed, but may be outdated, repeated or from any bucket.
+    #[doc(hidden)]
+    pub fn read_verified<E>(
+        &self,
+        visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), E>,
+    ) -> Result<(), E> {
+        let nodes = self.file.ids().filter_map(|id| self.file.verified_node(id));
+        self.read_nodes(nodes, visit)
+    }
+
+    fn read_nodes<E>(
+        &self,
+        nodes: impl Iterator<Item = Node>,
+        visit: &mut dyn FnMut(Bytes, Bytes) -> Result<(), E>,
+    ) -> Result<(), E> {
+        for node in nodes {
             for item in node.items.into_iter().flatten() {
                 match item.target {
                     Target::Value(value) => visit(item.key, value)?,

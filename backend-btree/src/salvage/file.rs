@@ -72,6 +72,11 @@ impl PageFile {
         (token != 0).then(|| Ok((log.load(commit, self.ids().end, true)?, log.stamp())))
     }
 
+    /// Whether a commit wrote a node at `id`, and stored its checksum.
+    pub(super) fn has_checksum(&self, id: u64) -> bool {
+        matches!(&self.checksums, Some(Ok((table, _))) if table.starts_run(id))
+    }
+
     /// Compares the node at `id` with its checksum, if there are checksums.
     pub(super) fn verify(&self, id: u64, overflow: u32) -> Result<()> {
         let Some(Ok((table, _))) = &self.checksums else {

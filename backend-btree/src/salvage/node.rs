@@ -47,6 +47,11 @@ struct Element {
 }
 
 impl PageFile {
+    pub(super) fn verified_node(&self, id: u64) -> Option<Node> {
+        let node = self.has_checksum(id).then(|| self.node(id))?.ok()?;
+        self.verify(id, node.overflow).is_ok().then_some(node)
+    }
+
     pub(super) fn node(&self, id: u64) -> Result<Node> {
         let offset = self.offset(id);
         let mut page = self.read(offset, self.page_size)?;

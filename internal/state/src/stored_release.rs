@@ -5,8 +5,8 @@ use varve_mvcc::schema;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, stored_version};
 
-use crate::apply::compat::{self, Minor, check_cluster_version, may_serve_v2, minor};
-use crate::apply::{has_v2_keys_after, highest_version_after};
+use crate::apply::compat::{self, Minor, check_cluster_version, minor};
+use crate::apply::highest_version_after;
 use crate::compat_version::CompatVersion;
 use crate::database::consistent_index;
 use crate::error::StartError;
@@ -80,23 +80,4 @@ impl StoredRelease {
 /// The release that a member runs as by default: the newest one up to `version`, or else the oldest.
 pub fn release_for((major, minor): Minor) -> CompatVersion {
     compat::release(&format!("{major}.{minor}")).unwrap_or(CompatVersion::V34)
-}
-
-/// Rejects an upgrade to 3.6 that would lose v2 keys. Once the cluster is upgraded, no member can serve or delete them.
-pub fn check_v2_keys(
-    compat: CompatVersion,
-    boot: &Bootstrapped,
-    cluster: &Cluster,
-) -> Result<(), StartError> {
-    if compat.has_v2_api()
-        || !may_serve_v2(cluster.version())
-        || !has_v2_keys_after(v2_store(boot)?, boot)
-    {
-        return Ok(());
-    }
-    Err(StartError::Other(format!(
-        "the data directory contains v2 API keys, which etcd {compat} does not support and this member would lose: \
-         start it with --compat-version 3.5, and add --enable-v2 if you want to delete them. To give them up, \
-         set --v2-deprecation=write-only-skip-check"
-    )))
 }

@@ -34,6 +34,9 @@ use crate::peers::client::PeerClient;
 use crate::peers::links::{Links, MemberLinks};
 use crate::runtime::{system_time, unix_ms};
 
+const UNFINISHED_JOIN: &str = "if that cluster still exists, start its other members, and list exactly its members in \
+    --initial-cluster. If it is gone and you want to start a new one, delete DATA_DIR/member/repair, and start again";
+
 /// An opened data directory.
 pub(crate) struct Parts {
     /// The flags, completed from the directory.
@@ -87,7 +90,19 @@ impl Parts {
         let (fs, dir, client) = (&repair.fs, &repair.dir, &network.client);
         let mut config = repair.config.clone();
         config.force_new_cluster = repair.forces_new_cluster()?;
-        config.initial_cluster_is_new &= !repair.journal()?.has_joined;
+        let resumes_join = repair.journal()?.has_joined && config.initial_cluster_is_new;
+        config.initial_cluster_is_new &= !resumes_join;
+        let explain = |error: StartError| match error {
+            StartError::Unrecovered { .. } if resumes_join => {
+                let reason = format!(
+                    "--initial-cluster-state=new is ignored, because {} records that this member began to join a \
+                     restored cluster",
+                    dir.repair_journal().display()
+                );
+                StartError::unrecovered(Some(error), reason, UNFINISHED_JOIN)
+            }
+            error => error,
+        };
         let database = repair.database()?;
         config.engine = Some(database.kind);
         let opened = bootstrap::open(&Opening {
@@ -98,7 +113,9 @@ impl Parts {
             wal: repair.wal,
             first: &|| match first {
                 Some(first) => Ok(first.clone()),
-                None => network.block_on(discovery::first_start(&config, client)),
+                None => network
+                    .block_on(discovery::first_start(&config, client))
+                    .map_err(explain),
             },
         })?;
         let ask = || network.block_on(release::ask_peers(repair.config, &opened, client));

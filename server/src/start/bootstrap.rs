@@ -73,7 +73,7 @@ pub(super) fn open_with(
         fs, dir, database, ..
     } = *opening;
     let has_wal = varve_raftnode::has_wal(fs, &dir.wal)?;
-    let mut fingerprint = Fingerprint::of(&*engine.snapshot()?);
+    let mut fingerprint = Fingerprint::read(&*engine.snapshot()?)?;
     let mut is_stamped = fingerprint.is_some();
     fingerprint.take_if(|_| RecoveryBug::FingerprintIgnored.is_enabled());
     let (boot, remotes) = if has_wal {

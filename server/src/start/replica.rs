@@ -10,7 +10,7 @@ use varve_backend::{Backend, BackendOptions};
 use varve_mvcc::{Store, StoreOptions, schema};
 use varve_proto::raftpb::EntryType;
 use varve_raftnode::Bootstrapped;
-use varve_raftnode::membership::{Cluster, Member};
+use varve_raftnode::membership::Member;
 use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::apply::conf_change::{Verdicts, promoted};
@@ -22,9 +22,11 @@ use varve_state::apply::waiters::Waiters;
 use varve_state::apply::{Alarms, Applier, ApplierParts, ClusterView, LocalOptions};
 use varve_state::auth::AuthStore;
 use varve_state::database::Database;
+pub(crate) use varve_state::directory::evidence::contents::refuse_removed;
+use varve_state::directory::evidence::contents::{Contents, decide};
 use varve_state::directory::layout::DataDir;
 use varve_state::stored_log::membership_records;
-use varve_state::stored_release::{StoredRelease, check_v2_keys};
+use varve_state::stored_release::StoredRelease;
 use varve_v2store::Store as V2Store;
 
 use crate::config::{Config, EngineKind};
@@ -33,7 +35,6 @@ use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
-use crate::start::advice;
 use crate::start::bootstrap::{
     Opened, applied_term, consistent_index, continue_behind, force_new_cluster, recover_membership,
     v2_store,
@@ -129,23 +130,21 @@ impl Stored {
             records.forget_runs_before_restore();
         }
         let is_forced = config.force_new_cluster && !boot.is_new;
-        let conf_state = if is_forced {
-            records.resolve_for_new_cluster()
-        } else {
-            records.resolve().ok_or_else(|| records.mismatch())?
-        };
         let unlisted_voters = if is_forced {
             Vec::new()
         } else {
             records.unlisted_voters()
         };
         let unlisted_voters = UnlistedVoters::new(unlisted_voters, &database.fs, &dir.wal);
-        let membership = records.into_membership(&conf_state);
+        let (conf_state, membership) = decide(Contents {
+            records,
+            release: &release,
+            boot: &boot,
+            compat: config.compat,
+            is_forced,
+            gives_up_v2_keys: config.skip_v2_check,
+        })?;
         boot.set_configuration(durable_index, conf_state);
-        release.check(config.compat, &membership.cluster)?;
-        if !config.skip_v2_check {
-            check_v2_keys(config.compat, &boot, &membership.cluster)?;
-        }
         // Last, because it appends to the WAL.
         if is_forced {
             force_new_cluster(&mut boot, config)?;
@@ -240,19 +239,6 @@ pub(crate) fn assemble(
         v2,
         pins,
     })
-}
-
-/// A member that knows of its own removal does not come back.
-pub(crate) fn refuse_removed(cluster: &Cluster) -> Result<(), StartError> {
-    if cluster.is_removed(cluster.local_id) {
-        let reason = format!(
-            "the member has been permanently removed from the cluster: {:x}; its data directory cannot \
-             be used again",
-            cluster.local_id
-        );
-        return Err(StartError::unrecovered(None, reason, advice::REMOVED));
-    }
-    Ok(())
 }
 
 /// Says what a large quota means, which depends on the engine.

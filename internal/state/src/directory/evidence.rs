@@ -1,6 +1,7 @@
 //! What a member's files show, and whether they belong together (`docs/adr/0023-recovery.md`).
 //!
 //! Startup, `varve preflight`, `varveutl verify` and `varveutl repair` all act on one [`Examination`].
+pub mod contents;
 mod examination;
 mod files;
 pub(crate) mod fingerprint;
@@ -19,5 +20,5 @@ pub use journal::{Damage, Image, Journal, Owner, Repaired};
 pub use local::{Db, Finding, Local, Log, Restore};
 pub use pairing::{Pairing, check_pairing};
 pub use stored::StoredState;
-pub(crate) use stored::{number, salvage};
+pub(crate) use stored::{number, salvage, strictly};
 pub use wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap, follow};

@@ -13,6 +13,8 @@ use parking_lot::Mutex;
 use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, RealFs};
 use varve_wal::SegmentName;
 
+use crate::error::StartError;
+
 #[derive(Debug)]
 pub struct ReadOnlyFs {
     inner: DynFs,
@@ -22,6 +24,24 @@ pub struct ReadOnlyFs {
     hidden_from: Option<u64>,
     open_file: Option<(PathBuf, Arc<dyn File>)>,
     on_read: Option<OnRead>,
+    failure: FirstFailure,
+}
+
+/// The first operation that failed, other than on a missing file.
+#[derive(Clone, Debug, Default)]
+struct FirstFailure(Arc<Mutex<Option<(PathBuf, io::Error)>>>);
+
+impl FirstFailure {
+    fn note<T>(&self, path: &Path, result: io::Result<T>) -> io::Result<T> {
+        use io::ErrorKind::{Interrupted, NotFound};
+        if let Err(error) = &result
+            && !matches!(error.kind(), NotFound | Interrupted)
+        {
+            let copy = io::Error::new(error.kind(), error.to_string());
+            self.0.lock().get_or_insert((path.to_owned(), copy));
+        }
+        result
+    }
 }
 
 /// The changes that recovery code reads back. All other writes are discarded.
@@ -52,6 +72,23 @@ impl ReadOnlyFs {
             hidden_from: None,
             open_file: None,
             on_read: None,
+            failure: FirstFailure::default(),
+        }
+    }
+
+    /// Runs `read` on a view of `inner`, and fails if it met an I/O error, even one that it ignored. The readers of
+    /// corrupt files skip what they cannot read, so their results are evidence only under this check.
+    pub(crate) fn strictly<T>(
+        inner: &DynFs,
+        read: impl FnOnce(&DynFs) -> T,
+    ) -> Result<T, StartError> {
+        let fs = Self::new(inner.clone());
+        let failure = fs.failure.clone();
+        let result = read(&fs.shared());
+        let failure = failure.0.lock().take();
+        match failure {
+            Some((path, source)) => Err(StartError::DataDir { path, source }),
+            None => Ok(result),
         }
     }
 
@@ -134,6 +171,7 @@ impl Fs for ReadOnlyFs {
                 .open(&path, OpenOptions::read_only())
                 .map(Arc::from),
         };
+        let opened = self.failure.note(&path, opened);
         let (inner, length_limit) = match &self.dry_run {
             None => (Some(opened?), None),
             Some(dry_run) => {
@@ -144,7 +182,7 @@ impl Fs for ReadOnlyFs {
                 };
                 let mut limits = dry_run.length_limits.lock();
                 let limit = limits
-                    .entry(path)
+                    .entry(path.clone())
                     .or_insert_with(|| Arc::new(u64::MAX.into()));
                 (inner, Some(Arc::clone(limit)))
             }
@@ -153,13 +191,15 @@ impl Fs for ReadOnlyFs {
             inner,
             length_limit,
             on_read: self.on_read.clone(),
+            path,
+            failure: self.failure.clone(),
         }))
     }
 
     fn read_dir(&self, path: &Path) -> io::Result<Vec<String>> {
         let mut names = match &self.dry_run {
             Some(dry_run) if path == dry_run.frozen_dir => dry_run.frozen_names.clone(),
-            _ => self.inner.read_dir(path)?,
+            _ => self.failure.note(path, self.inner.read_dir(path))?,
         };
         if let Some(hidden_from) = self.hidden_from {
             names.retain(|name| SegmentName::parse(name).is_none_or(|s| s.sequence < hidden_from));
@@ -168,7 +208,8 @@ impl Fs for ReadOnlyFs {
     }
 
     fn metadata(&self, path: &Path) -> io::Result<Metadata> {
-        self.inner.metadata(&self.resolve(path))
+        let metadata = self.inner.metadata(&self.resolve(path));
+        self.failure.note(path, metadata)
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
@@ -203,6 +244,8 @@ struct ReadOnlyFile {
     /// The length to which a dry run has truncated the file. `None` outside a dry run.
     length_limit: Option<Arc<AtomicU64>>,
     on_read: Option<OnRead>,
+    path: PathBuf,
+    failure: FirstFailure,
 }
 
 impl ReadOnlyFile {
@@ -223,7 +266,8 @@ impl File for ReadOnlyFile {
         };
         let visible = usize::try_from(self.limit().saturating_sub(offset));
         let len = buf.len().min(visible.unwrap_or(usize::MAX));
-        let read = file.read_at(&mut buf[..len], offset)?;
+        let read = file.read_at(&mut buf[..len], offset);
+        let read = self.failure.note(&self.path, read)?;
         if let Some(OnRead(count)) = &self.on_read {
             count(read as u64);
         }
@@ -231,8 +275,8 @@ impl File for ReadOnlyFile {
     }
 
     fn len(&self) -> io::Result<u64> {
-        let len = self.inner.as_ref().map_or(Ok(0), |file| file.len())?;
-        Ok(len.min(self.limit()))
+        let len = self.inner.as_ref().map_or(Ok(0), |file| file.len());
+        Ok(self.failure.note(&self.path, len)?.min(self.limit()))
     }
 
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {

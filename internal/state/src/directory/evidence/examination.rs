@@ -10,7 +10,7 @@ use super::files::Files;
 use super::journal::Journal;
 use super::local::{Db, Local, Log, Restore};
 use super::pairing::Pairing;
-use super::stored::StoredState;
+use super::stored::{StoredState, strictly};
 use super::wal_scan::{Depth, LogScan, Origin, follow};
 use crate::database::Database;
 use crate::engine_kind::EngineKind;
@@ -68,11 +68,11 @@ impl Examination {
 
     /// Whether the database was last written without checksums, as by etcd. Its corrupt rows then look like intact ones.
     pub fn lacks_checksums(&self) -> bool {
-        let database = &self.database;
-        database.kind == EngineKind::Btree
-            && BtreeSalvage::open_with_checksums(&database.fs, &database.path())
-                .and_then(|file| file.has_checksums())
-                .is_ok_and(|has_checksums| !has_checksums)
+        let has_checksums = |database: &Database| {
+            BtreeSalvage::open_with_checksums(&database.fs, &database.path())?.has_checksums()
+        };
+        self.database.kind == EngineKind::Btree
+            && matches!(strictly(&self.database, has_checksums), Ok(Ok(false)))
     }
 
     /// The state of the database and of the WAL, for an operator.
@@ -158,7 +158,7 @@ impl Files {
         let restored_at = self.restore_snapshot()?;
         let is_fresh = is_fresh_restore(&stored, restored_at);
         let receipt = self.dir.promotion_receipt();
-        let had_data = restored_at.is_some() || self.fs.exists(&receipt).unwrap_or(false);
+        let had_data = restored_at.is_some() || self.exists(&receipt)?;
         let has_stray_wal = (is_fresh || applied == 0 && had_data) && self.stray_wal()?.is_some();
         let lacks_member = |members: &Cluster| {
             let wal = scan.metadata.as_ref();
@@ -197,7 +197,7 @@ impl Files {
             None => Db::Intact,
         };
         let has_run = scan.has_run || has_wal && applied > scan.last_index() && !is_fresh;
-        let restore = if !has_wal && self.fs.exists(&self.dir.staged()).unwrap_or(false) {
+        let restore = if !has_wal && self.exists(&self.dir.staged())? {
             Restore::Unfinished
         } else if (is_fresh || scan.origin() == Origin::Restored) && !has_run {
             Restore::Fresh

@@ -65,11 +65,15 @@ impl Files {
         let found = find(self.engine)?;
         if self.engine.is_none()
             && Journal::read(&self.fs, &self.dir)?.uses_lsm
-            && !self.fs.exists(&found.path()).unwrap_or(true)
+            && !self.exists(&found.path())?
         {
             return find(Some(EngineKind::Lsm));
         }
         Ok(found)
+    }
+
+    pub(crate) fn exists(&self, path: &Path) -> Result<bool, StartError> {
+        self.fs.exists(path).map_err(unusable(path))
     }
 
     pub fn has_wal(&self) -> Result<bool, StartError> {

@@ -22,13 +22,22 @@ pub struct Fingerprint {
 impl Fingerprint {
     /// Returns `None` if another program wrote last, or if the applied index has changed without an entry.
     pub fn of(snapshot: &dyn Snapshot) -> Option<Self> {
-        let found = Self::decode(snapshot.stamp()?)?;
+        Self::read(snapshot).ok()?
+    }
+
+    /// Like [`of`](Self::of), for a caller that would skip a check if there is no fingerprint.
+    pub fn read(snapshot: &dyn Snapshot) -> varve_backend::Result<Option<Self>> {
+        let Some(found) = snapshot.stamp().and_then(Self::decode) else {
+            return Ok(None);
+        };
         let has = |key: &str, number: u64| {
             let value = snapshot.get(schema::META, key.as_bytes());
-            value.is_ok_and(|value| value.is_some_and(|value| value[..] == number.to_be_bytes()))
+            value.map(|value| value.is_some_and(|value| value[..] == number.to_be_bytes()))
         };
         let Position { index, term, .. } = found.position;
-        (has(schema::META_CONSISTENT_INDEX, index) && has(schema::META_TERM, term)).then_some(found)
+        let is_current =
+            has(schema::META_CONSISTENT_INDEX, index)? && has(schema::META_TERM, term)?;
+        Ok(is_current.then_some(found))
     }
 
     pub(super) fn decode(stamp: Stamp) -> Option<Self> {

@@ -1,6 +1,7 @@
 //! The file `member/repair`. It exists from a finding until the member serves again, and applies only to the WAL that
 //! it was written for.
 use std::collections::BTreeSet;
+use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 
 use serde::{Deserialize, Serialize};
 use varve_proto::raftpb::Snapshot;
@@ -120,8 +121,17 @@ impl Journal {
     pub fn read(fs: &DynFs, dir: &DataDir) -> Result<Self, StartError> {
         let path = dir.repair_journal();
         let bytes = match fs.read(&path) {
-            // An unusable data directory is reported when it is opened.
-            Err(_) if !fs.exists(&path).unwrap_or(false) => return Ok(Self::default()),
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {
+                return Ok(Self::default());
+            }
+            // A data directory that cannot be entered is reported when it is opened.
+            Err(_)
+                if fs
+                    .exists(&path)
+                    .is_err_and(|e| e.kind() == PermissionDenied) =>
+            {
+                return Ok(Self::default());
+            }
             read => read.map_err(unusable(&path))?,
         };
         Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| Self {
@@ -220,3 +230,6 @@ mod encoded {
         Option::deserialize(deserializer)?.map(decode).transpose()
     }
 }
+
+#[cfg(all(test, unix))]
+mod tests;

@@ -91,8 +91,11 @@ impl Pairing {
             depth = Depth::Fingerprints;
         }
         let scan = LogScan::read(fs, &dir.wal, depth).map_err(varve_raftnode::Error::from)?;
-        // Unreadable rows are reported when the store is opened.
-        let rows = Rows::of_snapshot(&*engine.snapshot()?).ok();
+        let rows = match Rows::of_snapshot(&*engine.snapshot()?) {
+            Err(StartError::Backend(error)) if error.is_io() => return Err(error.into()),
+            // Corrupt rows are reported when the store is opened.
+            rows => rows.ok(),
+        };
         let members = rows.as_ref().map(|rows| &rows.cluster);
         let what = match Self::of((fs, dir), &scan, (applied, fingerprint), members)? {
             Self::Proven | Self::Unproven => return Ok(()),
@@ -156,8 +159,13 @@ impl Files {
     /// Whether the recorded identity, or else the unused WAL of a restore, has another cluster ID than the WAL.
     fn records_another_cluster(&self, scan: &LogScan) -> Result<bool, StartError> {
         let recorded = recorded_ids(&self.fs, &self.dir)?.map(|[cluster_id, _]| cluster_id);
-        // An unreadable leftover in `member/wal` is no evidence.
-        let recorded = recorded.or_else(|| Some(self.stray_wal().ok()??.metadata?.cluster_id));
+        // etcd does not read a leftover in `member/wal`, so an unreadable one must not prevent the start.
+        let recorded = recorded.or_else(|| {
+            let stray = self.stray_wal().inspect_err(|error| {
+                tracing::warn!(%error, "failed to compare the unused WAL in member/wal with --wal-dir");
+            });
+            Some(stray.ok()??.metadata?.cluster_id)
+        });
         let in_wal = scan.metadata.as_ref().map(|wal| wal.cluster_id);
         Ok(recorded.zip(in_wal).is_some_and(|(a, b)| a != b))
     }
@@ -202,12 +210,17 @@ fn contradicts_identity(
     // A restore with the same token and other members keeps the member ID. Its `.snap` file has the members that the
     // cluster ID is derived from.
     let snapshotter = Snapshotter::new(fs.clone(), &dir.snap);
-    let restored: Vec<u64> = snapshot_files(fs, dir)?
-        .into_iter()
-        .filter(|file| file.term == FIRST_TERM)
-        .filter_map(|file| snapshotter.read(&dir.snap.join(file.to_string())).ok())
-        .map(|snapshot| membership::cluster_id(snapshot.metadata.conf_state.voters))
-        .collect();
+    let mut restored = Vec::new();
+    let files = snapshot_files(fs, dir)?.into_iter();
+    for file in files.filter(|file| file.term == FIRST_TERM) {
+        match snapshotter.read(&dir.snap.join(file.to_string())) {
+            Ok(file) => restored.push(membership::cluster_id(file.metadata.conf_state.voters)),
+            Err(error @ varve_snap::Error::Io { .. }) => {
+                return Err(varve_raftnode::Error::from(error).into());
+            }
+            Err(_) => {}
+        }
+    }
     Ok(restored.contains(&cluster_id) && !restored.contains(&wal.cluster_id))
 }
 
@@ -218,6 +231,6 @@ pub fn check_pairing(
     engine: &dyn Engine,
     boot: &Bootstrapped,
 ) -> Result<(), StartError> {
-    let fingerprint = Fingerprint::of(&*engine.snapshot()?);
+    let fingerprint = Fingerprint::read(&*engine.snapshot()?)?;
     Pairing::check((fs, dir), engine, fingerprint, boot)
 }

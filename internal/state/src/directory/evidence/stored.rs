@@ -14,6 +14,7 @@ use super::fingerprint::Fingerprint;
 use super::wal_scan::FIRST_TERM;
 use crate::apply::stored_cluster;
 use crate::database::{Database, consistent_index};
+use crate::directory::read_only::ReadOnlyFs;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 use crate::stored_log::applied_term;
@@ -62,7 +63,7 @@ impl StoredState {
             other => other?,
         }
         if state.index.is_none() {
-            state.salvage_index(database, &path);
+            strictly(database, |database| state.salvage_index(database, &path))?;
         }
         Ok(state)
     }
@@ -107,6 +108,22 @@ impl StoredState {
     }
 }
 
+/// See [`ReadOnlyFs::strictly`]. A custom engine is never salvaged, and may write when it opens.
+pub(crate) fn strictly<T>(
+    database: &Database,
+    read: impl FnOnce(&Database) -> T,
+) -> Result<T, StartError> {
+    if database.kind == EngineKind::Custom {
+        return Ok(read(database));
+    }
+    ReadOnlyFs::strictly(&database.fs, |fs| {
+        read(&Database {
+            fs: fs.clone(),
+            ..database.clone()
+        })
+    })
+}
+
 pub(crate) fn number(value: &Bytes) -> Option<u64> {
     value[..].try_into().ok().map(u64::from_be_bytes)
 }
@@ -123,6 +140,7 @@ fn drop_cached_pages(fs: &DynFs, path: &Path) {
 }
 
 /// Passes the rows of a bucket that can be read past corruption to `visit`. Returns whether that was all of them.
+/// It skips I/O errors too, so call it [`strictly`].
 pub(crate) fn salvage(
     database: &Database,
     path: &Path,

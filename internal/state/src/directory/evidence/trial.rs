@@ -8,6 +8,7 @@ use varve_raftnode::Bootstrapped;
 use varve_vfs::DynFs;
 use varve_wal::{RecordKind, Wal};
 
+use super::contents::{Contents, decide, refuse_removed};
 use super::examination::Examination;
 use super::files::Files;
 use super::wal_scan::follow;
@@ -15,16 +16,16 @@ use crate::apply::compat::may_serve_v2;
 use crate::apply::stored_cluster::Rows;
 use crate::apply::v2::version_in;
 use crate::database::{Database, consistent_index};
-use crate::directory::layout::DataDir;
+use crate::directory::layout::{DataDir, unusable};
 use crate::error::StartError;
 use crate::stored_log::{membership_records, open_wal, open_wal_outline, v2_store};
-use crate::stored_release::{StoredRelease, check_v2_keys, release_for};
+use crate::stored_release::{StoredRelease, release_for};
 
 impl Files {
     /// Call this if `found` has no [problem](super::Local::problem).
     pub fn trial_start(&self, found: &Examination) -> Result<(), StartError> {
         let Self { fs, dir, .. } = &self.dry_run()?;
-        if fs.exists(&dir.proxy()).unwrap_or(false) {
+        if self.exists(&dir.proxy())? {
             let path = dir.root.clone();
             return Err(StartError::ProxyDir { path });
         }
@@ -34,12 +35,12 @@ impl Files {
         };
         let own = database.inspect()?;
         let own = own.unwrap_or_else(|| Arc::new(MemoryEngine::new()));
-        let boot = open_wal_outline(fs, dir, &database, &*own, self.brief_wal_options())?;
+        let mut boot = open_wal_outline(fs, dir, &database, &*own, self.brief_wal_options())?;
         let (mut engine, received): (&dyn Engine, _) =
             (&*own, dir.received_db(boot.snapshot_index));
         let newer;
         if consistent_index(engine)? < boot.snapshot_index {
-            if !fs.exists(&received).unwrap_or(true) {
+            if !fs.exists(&received).map_err(unusable(&received))? {
                 return Err(StartError::DatabaseBehind {
                     path: database.path(),
                     what: "the database is older than the Raft snapshot".to_owned(),
@@ -54,29 +55,35 @@ impl Files {
         let mut rows = Rows::of_snapshot(&*engine.snapshot()?)?;
         (rows.cluster.cluster_id, rows.cluster.local_id) = (boot.cluster_id, boot.node_id);
         let records = membership_records((fs, dir), &boot, rows, &v2_store(&boot)?, applied)?;
-        let chosen = records.resolve().ok_or_else(|| records.mismatch())?;
-        let members = records.into_membership(&chosen).cluster;
-
         let release = StoredRelease::read(engine)?;
         let default_release = |boot: &Bootstrapped| {
             let version = release.version(boot);
             version.map(|version| version.map(release_for).unwrap_or_default())
         };
-        let compat = default_release(&boot)?;
-        release.check(compat, &members)?;
+        let is_before_36 = |chosen| may_serve_v2(records.members(&chosen).version());
         // The outline has no requests, and only an upgrade from 3.5 is worth the memory for them.
-        if may_serve_v2(members.version())
-            && (!compat.has_v2_api() || logs_upgrade((fs, dir), applied)?)
+        if records.resolve().is_some_and(is_before_36)
+            && (!default_release(&boot)?.has_v2_api() || logs_upgrade((fs, dir), applied)?)
         {
-            let boot = open_wal(fs, dir, &database, &*own, self.brief_wal_options())?;
-            check_v2_keys(default_release(&boot)?, &boot, &members)?;
+            boot = open_wal(fs, dir, &database, &*own, self.brief_wal_options())?;
         }
+        let (_, membership) = decide(Contents {
+            records,
+            release: &release,
+            boot: &boot,
+            compat: default_release(&boot)?,
+            is_forced: false,
+            gives_up_v2_keys: false,
+        })?;
 
-        let members = follow(members, &found.scan.changes, applied..found.commit);
+        let members = follow(
+            membership.cluster,
+            &found.scan.changes,
+            applied..found.commit,
+        );
         // The removal of the last voter is rejected.
-        if members.is_removed(boot.node_id) && members.voters().next().is_some() {
-            let what = "the member has been permanently removed from the cluster";
-            return Err(StartError::Other(what.to_owned()));
+        if members.voters().next().is_some() {
+            refuse_removed(&members)?;
         }
         Ok(())
     }

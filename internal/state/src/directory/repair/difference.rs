@@ -14,37 +14,49 @@ use varve_proto::prost::Message as _;
 
 use super::replicated::replicated;
 use crate::database::Database;
-use crate::directory::evidence::{StoredState, number, salvage};
+use crate::directory::evidence::{StoredState, number, salvage, strictly};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
 const AUTH_REVISION: &[u8] = b"authRevision";
 
 /// Describes the first row that should be the same in `old` and in the database at `file`, and is not.
+///
+/// # Errors
+/// Any I/O error, because the unread rows could differ.
 pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartError> {
     let Some(path) = old.current_path()? else {
         return Ok(None);
     };
     let other = old.open_read_only(file)?;
     let other = other.snapshot()?;
+    strictly(old, |old| first_difference(old, &path, &*other))?
+}
+
+fn first_difference(
+    old: &Database,
+    path: &Path,
+    other: &dyn Snapshot,
+) -> Result<Option<String>, StartError> {
     let write = |row: &[u8]| {
         format!(
             "the write at revision {}",
             revision(row).unwrap_or_default()
         )
     };
-    if let Some(row) = differing_leaf_row(old, &path, &*other)? {
+    let engine = unless_corrupt(old.inspect())?;
+    let own = engine.as_ref().map(|it| it.snapshot()).transpose()?;
+    if let Some(row) = differing_leaf_row(old, path, own.as_deref(), other)? {
         return Ok(Some(write(&row)));
     }
-    let Some(own) = unless_corrupt(old.inspect())? else {
+    let Some(own) = own.as_deref() else {
         return Ok(None);
     };
-    let own = own.snapshot()?;
     let pair = Pair {
         old,
-        path: &path,
-        own: &*own,
-        other: &*other,
+        path,
+        own,
+        other,
     };
     let progress = pair.compare(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
     if let Some(row) = pair.differing_key_row(progress)? {
@@ -75,21 +87,19 @@ pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartEr
 
 /// A write that `other` contradicts, in a B+tree leaf that passes its checksum.
 ///
-/// No lookup reaches the leaves below a corrupt page, or any in a truncated file. A corrupt pointer can lead to an
-/// outdated leaf, but a revision never changes.
+/// No lookup reaches the leaves below a corrupt page, or any in a truncated file, so this scans all pages. Freed leaves
+/// pass their checksums too, but a revision never changes, so they differ from the tree only by what was deleted.
 fn differing_leaf_row(
     old: &Database,
     path: &Path,
+    tree: Option<&dyn Snapshot>,
     other: &dyn Snapshot,
 ) -> Result<Option<Vec<u8>>, StartError> {
     if old.kind != EngineKind::Btree {
         return Ok(None);
     }
-    let file = BtreeSalvage::open_with_checksums(&old.fs, path).ok();
-    let Some(mut file) = file.filter(|file| matches!(file.has_checksums(), Ok(true))) else {
-        return Ok(None);
-    };
-    let Some((root, page_bytes)) = file.metas().first().map(|it| (it.root, it.page_size)) else {
+    let file = BtreeSalvage::open_with_checksums(&old.fs, path);
+    let Some(file) = unless_corrupt(file.map(Some).map_err(StartError::from))? else {
         return Ok(None);
     };
     let applied = other.get(schema::META, schema::META_CONSISTENT_INDEX.as_bytes())?;
@@ -98,33 +108,76 @@ fn differing_leaf_row(
     let is_as_far = own.is_some_and(|own| Some(own.position.index) <= applied);
     let compacted = other.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
     let compacted = compacted.and_then(|row| revision(&row));
-    let (newest, mut rows, mut bytes) = (newest_revision(other)?, BTreeSet::new(), 0);
-    let mut compare = |pair: varve_backend::Result<(Bytes, Bytes)>| -> Result<(), StartError> {
-        let Ok((row, value)) = pair else {
+    let (newest, mut suspects) = (newest_revision(other)?, BTreeMap::new());
+    file.read_verified(&mut |row, value| {
+        let Some(key) = written_key(&row, &value) else {
             return Ok(());
         };
-        bytes += (row.len() + value.len()) as u64;
         let differs = match other.get(schema::KEY, &row)? {
             Some(theirs) => theirs != value,
             None => compacted < revision(&row) && (is_as_far || revision(&row) <= newest),
         };
-        rows.extend(differs.then(|| row.to_vec()));
-        Ok(())
-    };
-    file.read_bucket(root, schema::KEY.as_bytes(), &mut compare)?;
-    // A smaller bucket may be stored in the root page, whose mismatch lists no rows.
-    if bytes <= u64::from(page_bytes) {
+        let is_outdated = |tree: &dyn Snapshot| {
+            let current = tree.get(schema::KEY, &row);
+            current.is_ok_and(|current| current.as_ref() != Some(&value))
+        };
+        if differs && !tree.is_some_and(is_outdated) {
+            suspects.insert(row.to_vec(), key.to_vec());
+        }
+        Ok::<_, StartError>(())
+    })?;
+    first_current_row(&file, suspects, other)
+}
+
+/// The first of `suspects`, which maps rows to their keys, that no leaf shows to be rewritten or compacted.
+fn first_current_row(
+    file: &BtreeSalvage,
+    mut suspects: BTreeMap<Vec<u8>, Vec<u8>>,
+    other: &dyn Snapshot,
+) -> Result<Option<Vec<u8>>, StartError> {
+    if suspects.is_empty() {
         return Ok(None);
     }
-    for corrupt in file.mismatches().iter().flat_map(|(_, rows)| rows) {
-        rows.remove(&corrupt[..]);
-    }
-    Ok(rows.pop_first())
+    let without_rows = |key: &Vec<u8>| (key.clone(), BTreeSet::new());
+    let mut histories: BTreeMap<_, _> = suspects.values().map(without_rows).collect();
+    let mut compacted = None;
+    file.read_verified(&mut |row, value| {
+        if row == schema::META_SCHEDULED_COMPACT {
+            compacted = compacted.max(revision(&value));
+        } else if let Some(key) = written_key(&row, &value)
+            && let Some(history) = histories.get_mut(&key[..])
+        {
+            history.insert(row.to_vec());
+            if other.get(schema::KEY, &row)? == Some(value) {
+                suspects.remove(&row[..]);
+            }
+        }
+        Ok::<_, StartError>(())
+    })?;
+    let is_current = |(row, key): &(Vec<u8>, Vec<u8>)| {
+        let last = histories[key].iter().rfind(|it| revision(it) <= compacted);
+        compacted < revision(row) || last == Some(row) && is_put(row)
+    };
+    Ok(suspects.into_iter().find(is_current).map(|(row, _)| row))
+}
+
+/// The key that a pair from an unknown bucket writes, if it is a row of the `key` bucket. A user's or role's name can
+/// look like a revision, but its record repeats that name.
+fn written_key(row: &[u8], value: &Bytes) -> Option<Bytes> {
+    let written = RowKey::decode(row).ok()?;
+    let pair = varve_mvcc::Pair::decode(value).ok()?;
+    let is_row =
+        pair.key != row && (written.tombstone || pair.mod_revision == written.revision.main);
+    is_row.then_some(pair.key)
 }
 
 /// Whether `old` has data that the database at `file` lacks, although that has applied the same entries. This also reads
 /// corrupt pages, so it trusts only rows that repeat their own key.
 pub(super) fn has_more(old: &Database, file: &Path) -> Result<bool, StartError> {
+    strictly(old, |old| has_more_rows(old, file))?
+}
+
+fn has_more_rows(old: &Database, file: &Path) -> Result<bool, StartError> {
     let Some(path) = old.current_path()? else {
         return Ok(false);
     };
@@ -289,3 +342,6 @@ fn unless_corrupt<T>(result: Result<Option<T>, StartError>) -> Result<Option<T>,
         result => result,
     }
 }
+
+#[cfg(test)]
+mod tests;

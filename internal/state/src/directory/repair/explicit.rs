@@ -6,6 +6,7 @@ use crate::directory::evidence::{
     Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Owner, Pairing,
     StoredState, snapshot_files,
 };
+use crate::directory::read_only::ReadOnlyFs;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -108,14 +109,14 @@ impl Files {
             }
             Source::Database => match (&found.stored.corruption, found.database.kind) {
                 (Some(_), EngineKind::Btree) if local.log == Log::Intact => {
-                    check_received(&self.fs, &found.database.path())
+                    ReadOnlyFs::strictly(&self.fs, |fs| check_received(fs, &found.database.path()))?
                         .err()
                         .map(|_| "the database's pages are broken; use varveutl salvage".to_owned())
                 }
                 _ => Some("--from database needs a btree file that fails only its checksums".to_owned()),
             },
             _ if newest > found.scan.last_index()
-                && !self.fs.exists(&self.dir.received_db(newest)).unwrap_or(false) =>
+                && !self.exists(&self.dir.received_db(newest))? =>
             {
                 Some(format!(
                     "the WAL ends at index {}, but {} has a Raft snapshot at {newest}, so the WAL is stale. Use the \

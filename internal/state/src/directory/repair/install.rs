@@ -11,6 +11,7 @@ use varve_vfs::durable;
 use crate::database::{Database, check_received};
 use crate::directory::evidence::{Depth, Examination, Files, Image, Journal, Origin, Owner};
 use crate::directory::layout::{DB, unusable};
+use crate::directory::read_only::ReadOnlyFs;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -81,7 +82,7 @@ impl Files {
             return Ok(false);
         }
         if self.fs.exists(&path).map_err(unusable(&path))? {
-            if check_received(&self.fs, &path).is_err() {
+            if ReadOnlyFs::strictly(&self.fs, |fs| check_received(fs, &path))?.is_err() {
                 return Ok(false);
             }
             return self.swap(&database, boot, image, journal).map(|()| true);
