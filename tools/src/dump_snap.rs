@@ -3,14 +3,11 @@
 //! Nothing is locked, written or renamed, so the member may be running.
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use std::{fs, io};
 
-use anyhow::{Context as _, Result, bail, ensure};
+use anyhow::{Result, anyhow, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_state::directory::layout::{
-    DB, DB_SIDECARS, LSM, MEMBER, MEMBER_ENTRIES, RECEIVED_DB_SUFFIX,
-};
+use varve_state::directory::layout::{DB, LSM, RECEIVED_DB_SUFFIX};
 use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_wal::Wal;
@@ -23,10 +20,12 @@ mod args;
 pub(crate) mod fuzzing;
 mod snapshot;
 mod store;
+mod unchecked;
 
 pub use args::Cli;
 
 use snapshot::Snapshot;
+use unchecked::entries;
 
 const SNAP_SUFFIX: &str = ".snap";
 /// How long to retry the read of a database that a running member changes.
@@ -64,16 +63,22 @@ fn or_complain(outcome: Result<bool>, console: &mut Console<'_>) -> Result<bool>
 
 fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> {
     let found = locate(path)?;
-    // A WAL that is missing or corrupt is for `etcd-dump-wal` to report.
     let wal = cli.wal_dir.as_ref().or(found.wal.as_ref());
-    let known = wal.and_then(|wal| Wal::valid_snapshot_entries(&ReadOnlyFs::real(), wal).ok());
-    let (mut is_good, mut count) = (true, 0);
-    let (files, others) = files(&found)?;
-    for file in files {
-        let report = Report::of(&file, known.as_deref(), console);
+    let known = match wal.map(|wal| Wal::valid_snapshot_entries(&ReadOnlyFs::real(), wal)) {
+        Some(Err(error)) if cli.wal_dir.is_some() => {
+            console.warn(&format_args!(
+                "the snapshots are not compared with the WAL: {error}"
+            ))?;
+            None
+        }
+        // A member's WAL may be elsewhere, and its corruption is for `etcd-dump-wal` to report.
+        known => known.and_then(Result::ok),
+    };
+    let (mut is_good, mut checked) = (true, files(&found)?);
+    for file in &checked {
+        let report = Report::of(file, known.as_deref(), console);
         let shown = report.and_then(|(report, file)| report.show(cli, &file, console));
         is_good &= or_complain(shown, console)?;
-        count += 1;
     }
     // A restore of a member's directory uses its database.
     let has_database = match found.kind {
@@ -81,25 +86,32 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
         Kind::SnapDir => [DB, LSM].iter().any(|name| path.join(name).exists()),
         _ => false,
     };
-    // A failed backup can have any name and content, so everything that is skipped gets a warning.
-    let is_skipped = |file: &&PathBuf| !(has_database && is_database_file(&found, file));
-    for file in others.iter().filter(is_skipped).filter(|_| cli.verify) {
-        let file = file.display();
-        console.warn(&format_args!("{file} was not checked; pass it by name"))?;
-    }
     if cli.verify && has_database {
-        let (report, file) = match Report::of_database(path, console) {
-            Err(error) if error.is::<InUse>() => bail!(
+        let report = match Report::of_database(path, console) {
+            Err(error) if error.is::<InUse>() => Err(anyhow!(
                 "failed to check the database in {}: a running member keeps changing it; verify a saved snapshot, or \
                  pass the .snap files to check only those",
                 path.display()
-            ),
-            report => report?,
+            )),
+            report => report,
         };
-        is_good &= report.show(cli, &file, console)?;
-        count += 1;
+        let shown = report.and_then(|(report, file)| {
+            let shown = report.show(cli, &file, console);
+            // `db` may be a symbolic link to that file.
+            let link = found.snap.as_ref().filter(|_| file.is_file());
+            checked.extend(link.map(|snap| snap.join(DB)));
+            checked.push(file);
+            shown
+        });
+        is_good &= or_complain(shown, console)?;
     }
-    if count == 0 {
+    if cli.verify {
+        if found.kind == Kind::LsmStore {
+            checked = vec![found.lsm_store()?];
+        }
+        unchecked::report(&found, &checked, console)?;
+    }
+    if checked.is_empty() && is_good {
         let path = path.display();
         ensure!(
             !cli.verify,
@@ -119,42 +131,17 @@ fn snapshot_dir(found: &Located) -> Option<&Path> {
     }
 }
 
-/// The paths in `dir`, sorted. Unlike `Fs::read_dir`, this includes names that are not UTF-8.
-fn entries(dir: &Path) -> Result<Vec<PathBuf>> {
-    let list = || -> io::Result<Vec<_>> { fs::read_dir(dir)?.map(|it| Ok(it?.path())).collect() };
-    let mut paths = list().with_context(|| format!("failed to list {}", dir.display()))?;
-    paths.sort_unstable();
-    Ok(paths)
-}
-
-/// The files that a path stands for, oldest first, and the entries beside them.
-fn files(found: &Located) -> Result<(Vec<PathBuf>, Vec<PathBuf>)> {
+/// The files that a path stands for, oldest first.
+fn files(found: &Located) -> Result<Vec<PathBuf>> {
     let Some(dir) = snapshot_dir(found) else {
-        return Ok((vec![found.path.clone()], Vec::new()));
+        return Ok(vec![found.path.clone()]);
     };
-    let (snapshots, mut others): (Vec<_>, Vec<_>) = entries(dir)?.into_iter().partition(|path| {
+    let mut paths = entries(dir)?;
+    paths.retain(|path| {
         let name = path.to_string_lossy();
         name.ends_with(SNAP_SUFFIX) || name.ends_with(RECEIVED_DB_SUFFIX)
     });
-    // A directory of backups can also hold a copy of `member` or of `snap`.
-    let mut add = |dir: &Path, own: &[&str]| -> Result<()> {
-        let beside = entries(dir)?.into_iter();
-        others.extend(beside.filter(|path| !own.iter().any(|name| path.ends_with(name))));
-        Ok(())
-    };
-    if found.kind == Kind::DataDir {
-        add(&found.path, &[MEMBER])?;
-        add(&found.path.join(MEMBER), &MEMBER_ENTRIES)?;
-    } else if found.kind == Kind::MemberDir {
-        add(&found.path, &MEMBER_ENTRIES)?;
-    }
-    Ok((snapshots, others))
-}
-
-/// Whether `file` belongs to the database in the snapshot directory.
-fn is_database_file(found: &Located, file: &Path) -> bool {
-    let mut names = [DB, LSM].into_iter().chain(DB_SIDECARS);
-    snapshot_dir(found).is_some_and(|dir| names.any(|name| file == dir.join(name)))
+    Ok(paths)
 }
 
 impl Report {

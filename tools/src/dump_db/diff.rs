@@ -27,10 +27,20 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
     );
     let inputs = [locate(&args.first)?, locate(&args.second)?];
     let is_wal = |input: &Located| matches!(input.kind, Kind::WalDir | Kind::WalSegment);
-    let applied = || {
-        inputs
-            .each_ref()
-            .map(|input| (!is_wal(input)).then(|| last_applied(cli, input))?)
+    let applied = |console: &mut Console<'_>| -> Result<_> {
+        let mut applied = [None; 2];
+        let databases = inputs.iter().zip(&mut applied);
+        for (input, slot) in databases.filter(|(input, _)| !is_wal(input)) {
+            match last_applied(cli, input) {
+                Ok(found) => *slot = found,
+                Err(error) => console.warn(&format_args!(
+                    "a fork in the last entries can look like a leader change, because the applied index of {} is \
+                     unknown: {error:#}",
+                    input.path.display()
+                ))?,
+            }
+        }
+        Ok(applied)
     };
     if let Some(input) = inputs.iter().find(|input| is_wal(input)) {
         ensure!(
@@ -44,7 +54,9 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
                 .or_else(|| wal_of(input))
                 .ok_or_else(|| input.unexpected("a WAL"))
         });
-        return Ok(wal::run([first?, second?], applied(), args.json, console)? == Outcome::Equal);
+        return Ok(
+            wal::run([first?, second?], applied(console)?, args.json, console)? == Outcome::Equal,
+        );
     }
 
     let databases = databases(cli, args, console);
@@ -68,7 +80,10 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
             false
         }
     };
-    Ok(wal::run([first, second], applied(), args.json, console)? != Outcome::Different && is_equal)
+    Ok(
+        wal::run([first, second], applied(console)?, args.json, console)? != Outcome::Different
+            && is_equal,
+    )
 }
 
 /// The WAL that is compared together with an input's database.
@@ -82,8 +97,8 @@ fn wal_of(input: &Located) -> Option<&PathBuf> {
 }
 
 /// The index and term of the last entry that an input's database has applied. A term of 0 is unknown.
-fn last_applied(cli: &Cli, input: &Located) -> Option<(u64, u64)> {
-    let db = DbFile::locate_with_log(&input.path, cli.timeout, false).ok()?;
+fn last_applied(cli: &Cli, input: &Located) -> Result<Option<(u64, u64)>> {
+    let db = DbFile::locate_with_log(&input.path, cli.timeout, false)?;
     let read = db.look(|snapshot| {
         let number = |name: &str| {
             snapshot
@@ -95,8 +110,8 @@ fn last_applied(cli: &Cli, input: &Located) -> Option<(u64, u64)> {
             number(schema::META_TERM)?,
         ))
     });
-    let (index, term) = read.ok()?;
-    Some((index?, term.unwrap_or(0)))
+    let (index, term) = read?;
+    Ok(index.map(|index| (index, term.unwrap_or(0))))
 }
 
 fn databases(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<bool> {

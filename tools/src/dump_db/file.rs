@@ -145,7 +145,8 @@ impl DbFile {
     }
 
     pub(super) fn has_checksum_file(&self) -> bool {
-        checksums_of(&self.path).exists()
+        // If that is unknown, opening the file reports why.
+        checksums_of(&self.path).try_exists().unwrap_or(true)
     }
 
     /// Verifies the digest of a saved snapshot.

@@ -2,6 +2,8 @@
 //!
 //! For files that are damaged: pages are taken as they come, what is none is passed over. Stale pages hold
 //! rows too, so a row may come twice, and rows that a compaction has deleted may come.
+use std::io;
+
 use anyhow::{Context as _, Result, anyhow, ensure};
 use prost::Message as _;
 use varve_backend::bbolt::{
@@ -42,26 +44,27 @@ pub(super) fn run(db: &DbFile, start: i64, console: &mut Console<'_>) -> Result<
     let page_size = page_size.unwrap_or(USUAL_PAGE_SIZE);
     let mut progress = console.progress(len_bytes);
     let pages = len_bytes / page_size;
-    let mut id = 2;
+    let (mut id, mut is_complete) = (2, true);
     while id < pages {
-        let Some(header) = header(&*file, id * page_size) else {
-            break;
-        };
-        // An overflow that leads out of the file is a page of something else.
-        let run = u64::from(header.overflow) + 1;
-        let is_leaf = header.id == id && header.flags == LEAF && run <= pages - id;
-        let run = if is_leaf { run } else { 1 };
-        if is_leaf {
-            let mut page = vec![0; usize::try_from(run * page_size)?];
-            if file.read_exact_at(&mut page, id * page_size).is_err() {
-                break;
+        let run = match leaf(&*file, id, (page_size, pages)) {
+            Ok(Some(page)) => {
+                print_leaf(id, &page, start, Nested::No, console)?;
+                page.len() as u64 / page_size
             }
-            print_leaf(id, &page, start, Nested::No, console)?;
-        }
+            Ok(None) => 1,
+            // A running member may have shortened the file.
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => break,
+            Err(error) => {
+                let path = db.path.display();
+                console.complain(&format_args!("failed to read page {id} of {path}: {error}"))?;
+                is_complete = false;
+                1
+            }
+        };
         progress.advance(run * page_size);
         id += run;
     }
-    report_mismatches(db, console)
+    Ok(report_mismatches(db, console)? && is_complete)
 }
 
 /// Reports the live pages of the `key` bucket that do not match their checksums, and returns whether there was none.
@@ -105,11 +108,20 @@ fn page_size(file: &dyn File) -> Option<u64> {
     sizes.find(|size| PAGE_SIZES.contains(size))
 }
 
-/// None where the file ends: a running member may have shortened it.
-fn header(file: &dyn File, offset: u64) -> Option<PageHeader> {
+/// The leaf that starts at page `id`, with its overflow pages.
+fn leaf(file: &dyn File, id: u64, (page_size, pages): (u64, u64)) -> io::Result<Option<Vec<u8>>> {
     let mut bytes = [0; HEADER_LEN];
-    file.read_exact_at(&mut bytes, offset).ok()?;
-    PageHeader::decode(&bytes)
+    file.read_exact_at(&mut bytes, id * page_size)?;
+    // An overflow that leads out of the file is a page of something else.
+    let is_leaf =
+        |it: &PageHeader| it.id == id && it.flags == LEAF && u64::from(it.overflow) < pages - id;
+    let Some(header) = PageHeader::decode(&bytes).filter(is_leaf) else {
+        return Ok(None);
+    };
+    let len = (u64::from(header.overflow) + 1) * page_size;
+    let mut page = vec![0; usize::try_from(len).map_err(io::Error::other)?];
+    file.read_exact_at(&mut page, id * page_size)?;
+    Ok(Some(page))
 }
 
 /// Whether a leaf stands in another; then no third stands in it.

@@ -6,6 +6,7 @@ use anyhow::{Result, anyhow};
 use clap::Args;
 use varve_backend::Snapshot;
 use varve_raftnode::Fatal;
+use varve_state::directory::layout::{DB, LSM};
 use varve_state::directory::replay::{Error, Role, Scratch, Source, Stored};
 use varve_vfs::RealFs;
 
@@ -54,8 +55,17 @@ impl ReplayFlags {
         console: &mut Console<'_>,
     ) -> Result<Option<Stored>> {
         let dir = place.database.as_deref().filter(|_| !self.ignore_database);
-        let Some(file) = dir.and_then(|dir| DbFile::locate(dir, READ_TIMEOUT, false).ok()) else {
+        let may_exist = |path: PathBuf| path.try_exists().unwrap_or(true);
+        let Some(dir) = dir.filter(|dir| may_exist(dir.join(DB)) || may_exist(dir.join(LSM)))
+        else {
             return Ok(None);
+        };
+        let file = match DbFile::locate(dir, READ_TIMEOUT, false) {
+            Ok(file) => file,
+            Err(error) => {
+                console.warn(&format_args!("{error:#}; continuing without the database"))?;
+                return Ok(None);
+            }
         };
         match Stored::copy(&file, Role::Member, &self.scratch()) {
             Err(Error::Input(cause)) => {

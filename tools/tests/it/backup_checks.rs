@@ -330,7 +330,7 @@ fn unchecked_backups_in_a_directory_are_reported() {
         let warning = format!("warning: ./{name} was not checked; pass it by name\n");
         assert!(err.contains(&warning), "{err}");
     }
-    assert!(!run(dir, CHECKS[2], "data").err.contains("not checked"));
+    assert!(!run(dir, CHECKS[2], "data").err.contains("warning"));
 
     fs::write(dir.join("data/beside.snap"), "").unwrap();
     let err = run(dir, CHECKS[2], "data").err;
@@ -354,6 +354,92 @@ fn unchecked_backups_in_a_directory_are_reported() {
     fs::write(dir.join(name), "").unwrap();
     let Run { out, err, .. } = run(dir, CHECKS[2], ".");
     assert!((out + &err).contains("\u{fffd}.snap"), "{err}");
+}
+
+#[test]
+fn no_name_or_directory_hides_a_backup() {
+    for kind in KINDS {
+        let scratch = member(kind);
+        let dir = scratch.path();
+        let err = run(dir, CHECKS[2], "data").err;
+        assert!(
+            err.contains("side files: ") && !err.contains("warning"),
+            "{err}"
+        );
+
+        let wal = dir.join("data/member/wal");
+        fs::rename(&wal, dir.join("moved")).unwrap();
+        for name in [
+            "wal",
+            "wal/backup",
+            "times",
+            "corrupt/backup",
+            "snap/db.hint",
+            "snap/lsm/backup",
+            "snap/lsm/0000000000000001/backup",
+        ] {
+            let path = dir.join("data/member").join(name);
+            if kind == Kind::Btree && name.ends_with("1/backup") {
+                continue;
+            }
+            fs::create_dir_all(path.parent().unwrap()).unwrap();
+            fs::copy(dir.join("backup"), &path).unwrap();
+            for given in path.ancestors().skip(1).take_while(|it| *it != dir) {
+                let err = run(dir, CHECKS[2], given.to_str().unwrap()).err;
+                let is_reported =
+                    |it: &Path| err.contains(&format!("warning: {} was not checked", it.display()));
+                assert!(
+                    path.ancestors().any(is_reported),
+                    "{name} in {}: {err}",
+                    given.display()
+                );
+            }
+            fs::remove_file(&path).unwrap();
+            if name.starts_with("wal/") || name.starts_with("corrupt/") {
+                fs::remove_dir(path.parent().unwrap()).unwrap();
+            }
+        }
+    }
+}
+
+#[test]
+fn unusable_second_input_is_reported() {
+    let scratch = member(Kind::Lsm);
+    let dir = scratch.path();
+    let err = run(dir, "etcd-dump-snap --wal-dir=nowhere", "data").err;
+    assert!(err.contains("not compared with the WAL"), "{err}");
+
+    fs::copy(dir.join("backup"), dir.join("data/member/snap/db")).unwrap();
+    let err = run(dir, "etcd-dump-wal --outcomes", "data").err;
+    assert!(err.contains("continuing without the database"), "{err}");
+    let err = run(dir, "etcd-dump-db diff data/member/wal", "data").err;
+    assert!(err.contains("applied index of data is unknown"), "{err}");
+}
+
+#[test]
+fn stale_record_of_a_join_names_its_remedy() {
+    let scratch = tempfile::tempdir().unwrap();
+    let journal = scratch.path().join("member/repair");
+    fs::create_dir(scratch.path().join("member")).unwrap();
+    fs::write(&journal, r#"{"has_joined":true}"#).unwrap();
+    let start = || {
+        varve_server::Server::builder()
+            .data_dir(scratch.path())
+            .start()
+    };
+    let error = start().unwrap_err();
+    assert!(
+        error.to_string().contains(journal.to_str().unwrap()),
+        "{error}"
+    );
+    assert!(
+        error
+            .advice()
+            .unwrap()
+            .contains("delete DATA_DIR/member/repair")
+    );
+    fs::remove_file(journal).unwrap();
+    start().unwrap().shutdown().unwrap();
 }
 
 #[test]
