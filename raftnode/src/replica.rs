@@ -1,6 +1,5 @@
 //! A complete cluster member for in-memory state: a [`Node`] with its data directory, transport, listener and
 //! membership.
-mod block_on;
 mod config;
 mod data_dir;
 mod error;
@@ -13,6 +12,7 @@ mod shared;
 mod snapshot;
 mod state;
 mod waiters;
+mod watched;
 
 use std::fmt;
 use std::hash::{BuildHasher as _, RandomState};
@@ -35,13 +35,17 @@ use crate::node::Node;
 use crate::peer::{PeerConfig, PeerListener, PeerRuntime, PeerTimings, Peers};
 use crate::roles::REMOVAL_DELAY;
 use crate::status::Status;
-use block_on::block_on;
 use host::Host;
 use machine::Machine;
 use shared::{Exit, Shared};
+use watched::block_on;
 
 /// The etcd version that replicas report to each other. The peer protocol requires one.
 const PROTOCOL_VERSION: &str = "3.5.0";
+
+/// Timeouts are checked ten times within their duration, but within these bounds.
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
+const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// One member of a cluster that replicates a [`ReplicatedState`].
 ///
@@ -155,8 +159,9 @@ impl<S: ReplicatedState> Replica<S> {
             shared: Arc::clone(&shared),
         }));
         runtime.handle().spawn(serving);
-        let timeouts = Arc::clone(&shared).expire_requests(node_config.request_timeout);
-        runtime.handle().spawn(timeouts);
+        let (timeout, requests) = (node_config.request_timeout, Arc::clone(&shared));
+        let interval = (timeout / 10).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
+        runtime.repeat(interval, move || requests.expire_requests(timeout));
         Ok(Self {
             node,
             peers,
@@ -241,7 +246,7 @@ impl<S: ReplicatedState> Replica<S> {
 
     /// Returns a watcher that yields the current leader and then each change.
     pub fn watch_leader(&self) -> LeaderWatcher {
-        LeaderWatcher::new(self.shared.leadership.subscribe())
+        LeaderWatcher::new(Arc::clone(&self.shared.leadership))
     }
 
     /// The leader, term and log indexes as this member knows them.

@@ -2,6 +2,7 @@
 use std::io;
 use std::sync::mpsc;
 use std::thread::JoinHandle;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
@@ -37,6 +38,16 @@ impl PeerRuntime {
 
     pub(crate) fn handle(&self) -> &Handle {
         &self.handle
+    }
+
+    /// Calls `task`, which must not block, after each `interval` until the runtime stops.
+    pub(crate) fn repeat(&self, interval: Duration, task: impl Fn() + Send + 'static) {
+        self.handle.spawn(async move {
+            loop {
+                tokio::time::sleep(interval).await;
+                task();
+            }
+        });
     }
 }
 

@@ -1,7 +1,7 @@
 //! Leader notifications.
-use tokio::sync::watch;
+use std::sync::Arc;
 
-use super::block_on::block_on;
+use super::watched::{Watched, block_on};
 
 /// The leader as one member knows it.
 ///
@@ -23,23 +23,28 @@ pub struct Leadership {
 /// A slow reader skips to the newest state. The watcher ends when the replica stops, fails or is removed, and a
 /// member that was the leader must then stop acting as one.
 #[derive(Debug)]
-pub struct LeaderWatcher(watch::Receiver<Option<Leadership>>);
+pub struct LeaderWatcher {
+    /// `None` once the replica has ended.
+    current: Arc<Watched<Option<Leadership>>>,
+    reported: Option<Leadership>,
+}
 
 impl LeaderWatcher {
-    pub(super) fn new(mut receiver: watch::Receiver<Option<Leadership>>) -> Self {
-        receiver.mark_changed();
-        Self(receiver)
+    pub(super) fn new(current: Arc<Watched<Option<Leadership>>>) -> Self {
+        Self {
+            current,
+            reported: None,
+        }
     }
 
     /// Like [`next`](Iterator::next), without blocking. Dropping the future loses no change.
     pub async fn next_async(&mut self) -> Option<Leadership> {
-        self.0.changed().await.ok()?;
-        let current = *self.0.borrow_and_update();
-        if current.is_none() {
-            // No change will follow, so later calls must not wait for one.
-            self.0.mark_changed();
-        }
-        current
+        let reported = self.reported;
+        let changed = self
+            .current
+            .wait_for(|current| (current.is_none() || *current != reported).then_some(*current));
+        self.reported = changed.await;
+        self.reported
     }
 }
 

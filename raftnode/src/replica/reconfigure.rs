@@ -121,7 +121,7 @@ impl<S: ReplicatedState> Replica<S> {
             }
             // This pauses until the next check for timeouts.
             let pause = self.shared.requests.register(self.request_id(), now);
-            pause.wait().await;
+            drop(pause.wait().await);
         }
     }
 

@@ -1,11 +1,10 @@
 //! Commands and reads, and how every request waits for its result.
 //!
-//! The futures use only channels, so they work on any executor. Their timeouts run on the transport's thread.
+//! The futures work on any executor, because their timeouts run on the transport's thread.
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::mpsc::sync_channel;
 use std::time::{Duration, Instant};
-
-use tokio::sync::oneshot;
 
 use super::Replica;
 use super::error::ReplicaError;
@@ -81,8 +80,10 @@ impl<S: ReplicatedState> Replica<S> {
             return Err(exit.into());
         }
         submit(id).map_err(|error| exit_or(ReplicaError::Rejected(error)))?;
-        let outcome = waiter.wait().await;
-        outcome.unwrap_or_else(|| Err(exit_or(ReplicaError::Stopped)))
+        waiter.wait().await.map_err(|error| match error {
+            ReplicaError::Stopped => exit_or(error),
+            error => error,
+        })
     }
 
     /// Like [`request`](Self::request), for a method of the node that passes its result to a callback.
@@ -91,7 +92,7 @@ impl<S: ReplicatedState> Replica<S> {
         deadline: Instant,
         submit: impl FnOnce(Done<T>) -> Result<(), RequestError>,
     ) -> Result<T, ReplicaError> {
-        let (sender, receiver) = oneshot::channel();
+        let (sender, receiver) = sync_channel(1);
         let shared = Arc::clone(&self.shared);
         let submit = |id| {
             submit(Box::new(move |result| {
@@ -102,7 +103,7 @@ impl<S: ReplicatedState> Replica<S> {
         };
         self.request(&self.shared.requests, deadline, submit)
             .await?;
-        let result = receiver.await.map_err(|_| ReplicaError::Stopped)?;
+        let result = receiver.try_recv().map_err(|_| ReplicaError::Stopped)?;
         result.map_err(ReplicaError::Rejected)
     }
 }

@@ -3,19 +3,15 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
-use tokio::sync::watch;
 
 use super::error::ReplicaError;
 use super::leader::Leadership;
 use super::state::ReplicatedState;
 use super::waiters::Waiters;
+use super::watched::Watched;
 use crate::error::RequestError;
 use crate::membership::Cluster;
 use crate::state_machine::Observer;
-
-/// Timeouts are checked ten times within their duration, but within these bounds.
-const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(1);
-const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 pub(super) struct Shared<S: ReplicatedState> {
     /// This member's ID.
@@ -27,8 +23,8 @@ pub(super) struct Shared<S: ReplicatedState> {
     /// All other requests.
     pub(super) requests: Waiters<()>,
     /// `None` after the exit.
-    pub(super) leadership: watch::Sender<Option<Leadership>>,
-    exit: watch::Sender<Option<Exit>>,
+    pub(super) leadership: Arc<Watched<Option<Leadership>>>,
+    exit: Watched<Option<Exit>>,
 }
 
 /// Why the replica no longer serves requests.
@@ -57,44 +53,37 @@ impl<S: ReplicatedState> Shared<S> {
             cluster: RwLock::new(cluster),
             commands: Waiters::new(),
             requests: Waiters::new(),
-            leadership: watch::Sender::new(Some(Leadership::default())),
-            exit: watch::Sender::new(None),
+            leadership: Arc::new(Watched::new(Some(Leadership::default()))),
+            exit: Watched::new(None),
         }
     }
 
     /// Fails all requests from now on. The first reason is kept, except that a failure replaces a clean stop: the
     /// final WAL sync can fail.
     pub(super) fn set_exit(&self, reason: Exit) {
-        self.exit.send_modify(|exit| {
+        self.exit.update(|exit| {
             if let (None, _) | (Some(Exit::Stopped), Exit::Failed(_)) = (&*exit, &reason) {
                 *exit = Some(reason);
             }
         });
         self.commands.close();
         self.requests.close();
-        self.leadership.send_replace(None);
+        self.leadership.update(|current| *current = None);
     }
 
     pub(super) fn exit(&self) -> Option<Exit> {
-        self.exit.borrow().clone()
+        self.exit.get()
     }
 
     pub(super) async fn exited(&self) -> Exit {
-        let mut exit = self.exit.subscribe();
-        let exit = exit.wait_for(Option::is_some).await.ok();
-        exit.and_then(|exit| exit.clone())
-            .expect("the sender is borrowed, and the value is set")
+        self.exit.wait_for(|exit| exit.clone()).await
     }
 
-    /// Fails overdue requests, whether or not their futures are polled. Runs until the transport's runtime stops.
-    pub(super) async fn expire_requests(self: Arc<Self>, timeout: Duration) {
-        let interval = (timeout / 10).clamp(MIN_CHECK_INTERVAL, MAX_CHECK_INTERVAL);
-        loop {
-            tokio::time::sleep(interval).await;
-            let (now, error) = (Instant::now(), || ReplicaError::Timeout(timeout));
-            self.commands.expire(now, error);
-            self.requests.expire(now, error);
-        }
+    /// Fails overdue requests, whether or not their futures are polled.
+    pub(super) fn expire_requests(&self, timeout: Duration) {
+        let (now, error) = (Instant::now(), || ReplicaError::Timeout(timeout));
+        self.commands.expire(now, error);
+        self.requests.expire(now, error);
     }
 }
 
@@ -115,7 +104,7 @@ impl<S: ReplicatedState> Observer for Shared<S> {
             is_leader: leader == self.id,
         };
         self.leadership
-            .send_if_modified(|current| current.as_mut().map(|old| *old = new).is_some());
+            .update(|current| *current = current.and(Some(new)));
     }
 
     fn removed(&self) {

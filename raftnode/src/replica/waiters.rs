@@ -1,18 +1,25 @@
 //! In-flight requests, by request ID.
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Instant;
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
 
 use super::error::ReplicaError;
+use super::watched::Watched;
 
 type Outcome<T> = Result<T, ReplicaError>;
 
 struct Pending<T> {
     deadline: Instant,
-    /// Used and dropped only outside the lock, because both call a waker.
-    sender: oneshot::Sender<Outcome<T>>,
+    outcome: Arc<Watched<Option<Outcome<T>>>>,
+}
+
+impl<T> Pending<T> {
+    /// This calls a waker, so the map must not be locked.
+    fn finish(self, outcome: Outcome<T>) {
+        self.outcome.update(|slot| *slot = Some(outcome));
+    }
 }
 
 pub(super) struct Waiters<T> {
@@ -24,7 +31,7 @@ pub(super) struct Waiters<T> {
 pub(super) struct Waiter<'a, T> {
     waiters: &'a Waiters<T>,
     id: u64,
-    receiver: oneshot::Receiver<Outcome<T>>,
+    outcome: Arc<Watched<Option<Outcome<T>>>>,
 }
 
 impl<T> Waiters<T> {
@@ -35,14 +42,20 @@ impl<T> Waiters<T> {
     }
 
     pub(super) fn register(&self, id: u64, deadline: Instant) -> Waiter<'_, T> {
-        let (sender, receiver) = oneshot::channel();
-        if let Some(pending) = &mut *self.pending.lock() {
-            pending.insert(id, Pending { deadline, sender });
+        let outcome = Arc::new(Watched::new(None));
+        let pending = Pending {
+            deadline,
+            outcome: Arc::clone(&outcome),
+        };
+        match &mut *self.pending.lock() {
+            Some(map) => drop(map.insert(id, pending)),
+            // It has no waker yet.
+            None => pending.finish(Err(ReplicaError::Stopped)),
         }
         Waiter {
             waiters: self,
             id,
-            receiver,
+            outcome,
         }
     }
 
@@ -54,7 +67,7 @@ impl<T> Waiters<T> {
     /// Does nothing if the request timed out, was dropped or came from another member.
     pub(super) fn complete(&self, id: u64, outcome: Outcome<T>) {
         if let Some(pending) = self.remove(id) {
-            drop(pending.sender.send(outcome));
+            pending.finish(outcome);
         }
     }
 
@@ -65,14 +78,16 @@ impl<T> Waiters<T> {
             None => return,
         };
         for (_, pending) in expired {
-            drop(pending.sender.send(Err(error())));
+            pending.finish(Err(error()));
         }
     }
 
-    /// Disconnects all current and future waiters.
+    /// Fails all current and future waiters with [`ReplicaError::Stopped`].
     pub(super) fn close(&self) {
-        let pending = self.pending.lock().take();
-        drop(pending);
+        let map = self.pending.lock().take().unwrap_or_default();
+        for pending in map.into_values() {
+            pending.finish(Err(ReplicaError::Stopped));
+        }
     }
 
     fn remove(&self, id: u64) -> Option<Pending<T>> {
@@ -81,9 +96,8 @@ impl<T> Waiters<T> {
 }
 
 impl<T> Waiter<'_, T> {
-    /// Returns `None` if the waiters are closed.
-    pub(super) async fn wait(mut self) -> Option<Outcome<T>> {
-        (&mut self.receiver).await.ok()
+    pub(super) async fn wait(self) -> Outcome<T> {
+        self.outcome.wait_for(Option::take).await
     }
 }
 

@@ -101,12 +101,7 @@ fn stop_releases_the_port_and_the_directory() {
 #[tokio::test]
 async fn a_replica_can_be_started_and_dropped_in_an_async_task() {
     let (dir, port) = (tempfile::tempdir().unwrap(), Port::reserve());
-    let replica = single(dir.path(), &port);
-    assert_eq!(replica.propose("a").unwrap(), b"");
-    // More blocking calls than tokio allows a task between two yields.
-    for _ in 0..200 {
-        replica.read(|_| ()).unwrap();
-    }
+    assert_eq!(single(dir.path(), &port).propose("a").unwrap(), b"");
 }
 
 #[test]

@@ -96,7 +96,7 @@ fn learners(replica: &Replica<Log>) -> Vec<u64> {
 }
 
 /// Polls a request once, which submits it.
-fn submit<F: Future>(request: F) -> Pin<Box<F>> {
+fn submit<F: Future + Send>(request: F) -> Pin<Box<F>> {
     let mut request = Box::pin(request);
     let mut context = Context::from_waker(Waker::noop());
     assert!(request.as_mut().poll(&mut context).is_pending());
@@ -181,6 +181,9 @@ async fn a_stop_ends_pending_requests_and_watchers() {
     let command = submit(one.propose_async("a"));
     let read = submit(one.read_async(|_| ()));
     let addition = submit(one.add_learner_async(4, &url));
+    let promotion = submit(one.promote_learner_async(4));
+    let removal = submit(one.remove_member_async(3));
+    let members = submit(one.members_async());
     let transfer = submit(one.transfer_leader_async(Some(2)));
     let stopped = submit(one.stopped());
     let blocked = std::thread::scope(|scope| {
@@ -192,6 +195,9 @@ async fn a_stop_ends_pending_requests_and_watchers() {
         command.await.map(drop),
         read.await,
         addition.await,
+        promotion.await,
+        removal.await,
+        members.await.map(drop),
         transfer.await.map(drop),
         blocked.map(drop),
     ] {
