@@ -84,6 +84,9 @@ impl Reader {
         }
         let replay = accumulator.finish();
         self.clear_tail(end)?;
+        // The last writer may have stopped between renaming a segment and syncing its name.
+        let synced = self.fs.sync_dir(&self.dir);
+        synced.map_err(Error::io("sync", &self.dir))?;
         let mut appender = Appender::continuing(
             self.fs,
             self.dir,

@@ -72,9 +72,8 @@ pub(crate) fn open(
     wants_dictionaries: bool,
 ) -> Result<(Store, Option<Keeper>)> {
     options.validate().map_err(Error::invalid)?;
-    if !options.read_only {
-        let created = durable::create_dir_all(&**fs, dir, 0o700);
-        created.map_err(|e| Error::io("create", dir, e))?;
+    if !options.read_only && !fs.metadata(dir).is_ok_and(|found| found.is_dir) {
+        create_dir(fs, dir)?;
     }
     let reserve = Reserve::new(lock(fs, dir, options)?, options.segment_bytes);
     let opening = Opening {
@@ -163,6 +162,11 @@ pub(crate) fn open(
         }),
     };
     Ok((store, keeper))
+}
+
+/// Creates the directory if it is missing, and makes its name durable.
+fn create_dir(fs: &DynFs, dir: &Path) -> Result<()> {
+    durable::create_dir_all(&**fs, dir, 0o700).map_err(|e| Error::io("create", dir, e))
 }
 
 /// Whether the manifest records a clean shutdown at the end of this log.
@@ -267,9 +271,6 @@ impl Opening<'_> {
             let removed = self.fs.remove_file(&path);
             removed.map_err(|e| Error::io("remove", &path, e))?;
         }
-        // An attempt may have made the directory and failed before its name was durable.
-        let synced = self.fs.sync_dir(&varve_vfs::parent_dir(self.dir));
-        synced.map_err(|e| Error::io("sync the parent directory of", self.dir, e))?;
         let capacity = self.options.segment_bytes;
         Appender::create(self.fs, self.dir, 1, Head::default(), capacity, false)?;
         let state = State {
@@ -473,6 +474,8 @@ impl Opening<'_> {
         base: &Buckets,
         remains: &[&String],
     ) -> Result<Manifest> {
+        // Creating or copying the store may have failed before the directory's name was durable.
+        create_dir(self.fs, self.dir)?;
         state.clean_end = CleanEnd::default();
         let manifest = match Manifest::create(self.fs, self.dir, state, base) {
             Err(error) if is_disk_full(&error) => Manifest::stale(self.fs, self.dir)?,

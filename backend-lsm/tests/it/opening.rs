@@ -107,6 +107,26 @@ fn a_session_after_a_clean_shutdown_reads_and_writes_little() {
 }
 
 #[test]
+fn a_checkpoint_whose_name_was_not_synced_keeps_its_commits() {
+    let copy = Path::new("/copy");
+    let interrupt = |failure| {
+        let disk = SimFs::new();
+        let db = open(&disk.shared(), DB.as_ref(), options());
+        disk.fail_at(disk.op_count() + failure, Fault::Eio);
+        let has_failed = db.checkpoint(copy).is_err();
+        disk.heal();
+        (has_failed && disk.exists(copy).unwrap()).then_some(disk)
+    };
+    let disk = (0..100).find_map(interrupt).unwrap();
+    let db = open(&disk.shared(), copy, options());
+    db.commit(&revisions(0, 1, 30)).unwrap();
+    let image = disk.crash_image(CrashRule::LoseUnsynced, 0);
+    let db = open(&image.shared(), copy, options());
+    let found = db.snapshot().unwrap().get(KEY, &revision(0));
+    assert!(found.unwrap().is_some());
+}
+
+#[test]
 fn a_pause_in_the_commits_shortens_the_recovery() {
     let disk = SimFs::new();
     let db = open(&disk.shared(), DB.as_ref(), options());

@@ -71,6 +71,28 @@ fn reopen(image: &SimFs) -> Result<u64> {
 }
 
 #[test]
+fn a_save_after_a_killed_process_survives_a_power_loss() {
+    for k in 0.. {
+        let sim = SimFs::for_seed(k);
+        sim.fail_at(k, Fault::Crash);
+        let outcome = create(&sim).and_then(|mut log| save_all(&mut log).1);
+        if outcome.is_ok() {
+            assert!(k > 30, "{k}");
+            break;
+        }
+        sim.heal();
+        if !Wal::exists(&sim.shared(), dir()).unwrap() {
+            continue;
+        }
+        let (_, mut log) = open(&sim, &zero()).unwrap();
+        let index = log.last_index() + 1;
+        log.save(None, &[entry(1, index, 10)], true).unwrap();
+        let image = sim.crash_image(CrashRule::LoseUnsynced, 0);
+        assert_eq!(reopen(&image).unwrap(), index, "{k}");
+    }
+}
+
+#[test]
 fn a_short_write_is_carried_on() {
     let sim = SimFs::new();
     let mut log = create(&sim).unwrap();

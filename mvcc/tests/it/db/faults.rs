@@ -319,3 +319,16 @@ fn a_tree_that_cannot_be_synced_after_reopening_loses_no_durable_write() {
         fixture.open().put("key", "").unwrap();
     }
 }
+
+#[test]
+fn a_database_that_was_moved_into_place_keeps_its_durable_writes() {
+    for engine in ENGINES {
+        let fixture = Fixture::new(engine);
+        let old = Path::new("/data/old");
+        fixture.options().open(old).unwrap().put("a", "").unwrap();
+        fixture.disk.rename(old, PATH.as_ref()).unwrap();
+        let db = fixture.open();
+        let revision = db.put("b", "").unwrap();
+        assert_eq!(fixture.crashed().open().revision(), revision, "{engine}");
+    }
+}
