@@ -23,19 +23,53 @@ const AUTH_REVISION: &[u8] = b"authRevision";
 /// Describes the first row that should be the same in `old` and in the database at `file`, and is not.
 ///
 /// # Errors
-/// Any I/O error, because the unread rows could differ.
+/// Any I/O error in a page that may be in use, because the unread rows could differ.
 pub fn difference(old: &Database, file: &Path) -> Result<Option<String>, StartError> {
     let Some(path) = old.current_path()? else {
         return Ok(None);
     };
     let other = old.open_read_only(file)?;
     let other = other.snapshot()?;
-    strictly(old, |old| first_difference(old, &path, &*other))?
+    let compare = |pages| strictly(old, |old| first_difference(old, &path, pages, &*other));
+    match compare(Pages::All) {
+        // A bad sector in a free page hides no row.
+        Err(_) if strictly(old, |old| reaches_every_write(old, &path))?? => {
+            compare(Pages::Reachable)?
+        }
+        result => result?,
+    }
+}
+
+#[derive(Clone, Copy, PartialEq)]
+enum Pages {
+    /// Including free pages, and those below a corrupt one.
+    All,
+    Reachable,
+}
+
+/// Whether lookups reach every leaf of the `key` bucket, and the `meta` bucket is intact.
+fn reaches_every_write(old: &Database, path: &Path) -> Result<bool, StartError> {
+    if old.kind != EngineKind::Btree || unless_corrupt(old.inspect())?.is_none() {
+        return Ok(false);
+    }
+    let mut file = BtreeSalvage::open_with_checksums(&old.fs, path)?;
+    let Some(root) = file.metas().first().map(|meta| meta.root) else {
+        return Ok(false);
+    };
+    let has_no_gap = |file: &mut BtreeSalvage, bucket: Bucket| {
+        let walk = file.read_bucket(root, bucket.as_bytes(), &mut |pair| pair.map(drop));
+        walk.is_ok()
+    };
+    Ok(has_no_gap(&mut file, schema::META)
+        && file.mismatches().is_empty()
+        && has_no_gap(&mut file, schema::KEY)
+        && file.mismatches().iter().all(|(_, rows)| !rows.is_empty()))
 }
 
 fn first_difference(
     old: &Database,
     path: &Path,
+    pages: Pages,
     other: &dyn Snapshot,
 ) -> Result<Option<String>, StartError> {
     let write = |row: &[u8]| {
@@ -46,7 +80,9 @@ fn first_difference(
     };
     let engine = unless_corrupt(old.inspect())?;
     let own = engine.as_ref().map(|it| it.snapshot()).transpose()?;
-    if let Some(row) = differing_leaf_row(old, path, own.as_deref(), other)? {
+    if pages == Pages::All
+        && let Some(row) = differing_leaf_row(old, path, own.as_deref(), other)?
+    {
         return Ok(Some(write(&row)));
     }
     let Some(own) = own.as_deref() else {

@@ -1,4 +1,5 @@
 use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 
@@ -6,7 +7,7 @@ use varve_backend::Batch;
 use varve_backend::bbolt::{BRANCH, PageHeader};
 use varve_mvcc::Revision;
 use varve_proto::mvccpb::KeyValue;
-use varve_vfs::{File, Fs, FsHooks, Hooked, OpenOptions, SimFs};
+use varve_vfs::{File, Fs, FsHooks, Hooked, LockKind, OpenOptions, SimFs};
 
 use super::*;
 use crate::database::EngineOptions;
@@ -123,6 +124,90 @@ fn a_role_that_is_named_like_a_revision_is_no_write() {
     assert_eq!(written_key(&name, &record.into()), None);
     let deletion = Bytes::from_static(b"\x0a\x01k");
     assert_eq!(written_key(&name, &deletion), Some("k".into()));
+}
+
+/// Fails every read of the byte at this offset of the file.
+#[derive(Debug)]
+struct BadSector(PathBuf, u64);
+
+impl FsHooks for BadSector {
+    fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
+        let file = fs.open(path, options)?;
+        if path != self.0 {
+            return Ok(file);
+        }
+        Ok(Box::new(Unreadable(file, self.1)))
+    }
+}
+
+#[derive(Debug)]
+struct Unreadable(Box<dyn File>, u64);
+
+impl File for Unreadable {
+    fn read_at(&self, buf: &mut [u8], offset: u64) -> io::Result<usize> {
+        if (offset..offset + buf.len() as u64).contains(&self.1) {
+            return Err(io::Error::other("bad sector"));
+        }
+        self.0.read_at(buf, offset)
+    }
+
+    fn write_at(&self, buf: &[u8], offset: u64) -> io::Result<usize> {
+        self.0.write_at(buf, offset)
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        self.0.len()
+    }
+
+    fn set_len(&self, len_bytes: u64) -> io::Result<()> {
+        self.0.set_len(len_bytes)
+    }
+
+    fn allocate(&self, len_bytes: u64) -> io::Result<()> {
+        self.0.allocate(len_bytes)
+    }
+
+    fn sync_data(&self) -> io::Result<()> {
+        self.0.sync_data()
+    }
+
+    fn sync_all(&self) -> io::Result<()> {
+        self.0.sync_all()
+    }
+
+    fn try_lock(&self, kind: LockKind) -> io::Result<()> {
+        self.0.try_lock(kind)
+    }
+}
+
+#[test]
+fn a_bad_sector_fails_a_comparison_only_if_its_page_may_be_in_use() {
+    for (theirs, expected) in [("genuine", None), ("forgery", Some(REFUSAL))] {
+        let mut rewrite = history("genuine");
+        rewrite.put(schema::META, "name".into(), "value".into());
+        let old = beside_donor(EngineKind::Btree, &[history("outdated"), rewrite], theirs);
+        let bytes = old.fs.read(&old.path()).unwrap();
+        let last = |text: &str| {
+            let mut windows = bytes.windows(text.len());
+            windows.rposition(|it| it == text.as_bytes()).unwrap() as u64
+        };
+        let with_bad_sector_at = |text| {
+            let mut old = old.clone();
+            let sector = BadSector(old.path(), last(text));
+            old.fs = Arc::new(Hooked::new(old.fs.clone(), sector));
+            difference(&old, DONOR.as_ref()).map_err(|error| error.to_string())
+        };
+        let file = old.fs.open(&old.path(), OpenOptions::read_write()).unwrap();
+        file.write_all_at(b"K", last("key40")).unwrap();
+        assert!(StoredState::read(&old, true).unwrap().corruption.is_some());
+
+        assert_eq!(with_bad_sector_at("outdated").unwrap().as_deref(), expected);
+        let in_use = with_bad_sector_at("genuine").unwrap_err();
+        assert!(in_use.contains("bad sector"), "{in_use}");
+        zero(&old, Lost::Branches);
+        let unknown = with_bad_sector_at("outdated").unwrap_err();
+        assert!(unknown.contains("bad sector"), "{unknown}");
+    }
 }
 
 /// Fails one open, after this many have succeeded.
