@@ -313,16 +313,6 @@ impl BtreeEngine {
         Ok(())
     }
 
-    /// Makes the newest commit durable. It may not be if an earlier handle wrote it, and failed or was killed.
-    #[doc(hidden)]
-    pub fn make_durable(&self) -> Result<()> {
-        let mut writer = self.writer.lock();
-        if writer.needs_sync {
-            self.refuse_if_unusable(&writer)?;
-        }
-        self.sync_opened(&mut writer)
-    }
-
     fn save_for_reopening(&self, writer: &mut Writer) -> Result<()> {
         if writer.failure.is_some() || self.options.read_only {
             Ok(())
@@ -480,6 +470,24 @@ impl Engine for BtreeEngine {
 
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
         embedded_log::find(self)
+    }
+
+    fn sync_names(&self) -> Result<()> {
+        if self.options.read_only {
+            return Ok(());
+        }
+        let dir = varve_vfs::parent_dir(&self.path);
+        varve_vfs::durable::sync_dir_and_name(&*self.fs, &dir)
+            .map_err(|error| Error::io("sync", &dir, error))
+    }
+
+    fn make_durable(&self) -> Result<()> {
+        let mut writer = self.writer.lock();
+        if self.options.read_only || !writer.needs_sync {
+            return Ok(());
+        }
+        self.refuse_if_unusable(&writer)?;
+        self.sync_opened(&mut writer)
     }
 
     fn prepare_reopening(&self) {

@@ -301,6 +301,14 @@ impl Engine for LsmEngine {
         Some(Box::new(hint))
     }
 
+    fn sync_names(&self) -> Result<()> {
+        if self.store.options.read_only {
+            return Ok(());
+        }
+        varve_vfs::durable::sync_dir_and_name(&*self.store.fs, self.path())
+            .map_err(|error| varve_backend::Error::io("sync", self.path(), error))
+    }
+
     /// Seals the newest log unless it is short, so that the next open replays little and writes nothing. Also records its
     /// valid length, so that recovery can distinguish corruption from a torn write.
     fn prepare_reopening(&self) {

@@ -186,6 +186,19 @@ pub trait Engine: Send + Sync + Debug + 'static {
         Ok(None)
     }
 
+    /// Makes the names of a writable engine's files and of their directory durable. A backup, or the removal of a log, may
+    /// have been interrupted before its last sync.
+    #[doc(hidden)]
+    fn sync_names(&self) -> Result<()> {
+        Ok(())
+    }
+
+    /// Makes the commit that a writable engine was opened with durable. An earlier handle may have failed to sync it.
+    #[doc(hidden)]
+    fn make_durable(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Called on a clean shutdown, so that the engine can save state that speeds up the next open.
     /// The engine stays usable, and the saved state must be harmless after further commits.
     /// Failures are ignored.

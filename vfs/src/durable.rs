@@ -51,7 +51,7 @@ pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
     let mut missing = Vec::new();
     for level in path.ancestors().filter(|level| level.file_name().is_some()) {
         if fs.exists(level)? {
-            sync_existing_name(fs, level)?;
+            sync_parent(fs, &parent_dir(level))?;
             break;
         }
         missing.push(level);
@@ -64,14 +64,26 @@ pub fn create_dir_all(fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
     fs.create_dir_all(path, mode)
 }
 
+/// Makes an existing directory's entries and its own name durable.
+#[doc(hidden)]
+pub fn sync_dir_and_name(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+    fs.sync_dir(dir)?;
+    // `dir` may be `.` or a symbolic link. The simulated disk has neither links nor `..`.
+    let parent = dir.join("..");
+    if fs.exists(&parent).unwrap_or(false) {
+        sync_parent(fs, &parent)
+    } else {
+        sync_parent(fs, &parent_dir(dir))
+    }
+}
+
 /// The parent of a directory that someone else created may be unreadable, or on a file system that cannot sync, such as autofs.
-fn sync_existing_name(fs: &dyn Fs, dir: &Path) -> io::Result<()> {
+fn sync_parent(fs: &dyn Fs, parent: &Path) -> io::Result<()> {
     use io::ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
-    fs.sync_dir(&parent_dir(dir))
-        .or_else(|error| match error.kind() {
-            InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported => Ok(()),
-            _ => Err(error),
-        })
+    fs.sync_dir(parent).or_else(|error| match error.kind() {
+        InvalidInput | PermissionDenied | ReadOnlyFilesystem | Unsupported => Ok(()),
+        _ => Err(error),
+    })
 }
 
 /// Creates a staging directory next to `path`, with permission bits `mode`. Fill it, and then call [`place_dir`] to

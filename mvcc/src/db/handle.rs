@@ -96,18 +96,6 @@ impl Drop for Handle {
     }
 }
 
-/// A database's directory may have just been moved into place, or be a backup whose last step failed.
-#[cfg(any(feature = "btree", feature = "lsm"))]
-fn sync_name(fs: &dyn varve_vfs::Fs, path: &Path) -> varve_backend::Result<()> {
-    let sync = || {
-        if fs.metadata(path)?.is_dir {
-            varve_vfs::durable::create_dir_all(fs, path, 0o700)?;
-        }
-        Ok(())
-    };
-    sync().map_err(|error| varve_backend::Error::io("sync the parent directory of", path, error))
-}
-
 impl DbOptions {
     /// Like [`Db::open`], with these settings.
     ///
@@ -127,9 +115,6 @@ impl DbOptions {
             for_engine.fs = super::access::for_reader(&self.fs);
         }
         let opened = super::open::engine(&for_engine, path.as_ref())?;
-        if !self.is_read_only {
-            sync_name(&*self.fs, path.as_ref())?;
-        }
         self.engine = Some(opened.kind);
         self.start(opened.engine, opened.log, opened.reserve)
     }
@@ -178,6 +163,9 @@ impl DbOptions {
         log: Option<Arc<dyn Log>>,
         reserve: Reserve,
     ) -> Result<Db> {
+        if !self.is_read_only {
+            engine.sync_names()?;
+        }
         let records = log.as_ref().map(|log| log.read()).transpose()?;
         let shared = Arc::new(Shared::open(engine, log, reserve, self)?);
         shared.replay(records.unwrap_or_default())?;

@@ -73,9 +73,6 @@ pub(super) trait Log: Send + Sync {
     /// are no longer needed.
     fn sync(&self, revision: i64, in_engine: i64) -> Result<bool>;
 
-    /// Makes the commit that the engine was opened with durable.
-    fn sync_engine(&self) -> Result<()>;
-
     /// Deletes the log, all of which the engine must have committed. The next record starts a new one.
     fn remove(&self) -> Result<()>;
 

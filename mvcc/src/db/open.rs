@@ -134,8 +134,6 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
     if !is_file && !options.is_read_only {
         // Fails if another process created a database of the other engine at the same time.
         detect(fs, path)?;
-        // An earlier attempt may have created the database and failed before its name was durable.
-        fs.sync_dir(path).map_err(io_error("sync", path))?;
         let name = if kind == EngineKind::Btree {
             file.with_added_extension(RESERVE)
         } else {

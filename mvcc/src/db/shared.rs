@@ -269,13 +269,12 @@ impl Shared {
         Ok(())
     }
 
-    /// Makes the previous session's last commit durable, if a shortage has prevented that so far.
+    /// Makes the previous session's last commit durable, unless removing its log has done so.
     pub(super) fn sync_opened(&self) -> Result<()> {
-        if let Some(log) = &self.log
-            && !self.is_read_only
-            && self.shortages.has_old_log.load(Ordering::Relaxed)
-        {
-            self.shortages.retry(|| log.sync_engine())?;
+        let has_old_log = self.shortages.has_old_log.load(Ordering::Relaxed);
+        if !self.is_read_only && (self.log.is_none() || has_old_log) {
+            let engine = self.store()?.backend().engine();
+            self.shortages.retry(|| engine.make_durable())?;
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use prost::Message as _;
-use varve_backend::{Error, ErrorKind, Result};
+use varve_backend::{Engine as _, Error, ErrorKind, Result};
 use varve_backend_btree::BtreeEngine;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{InternalRaftRequest, RequestHeader, RequestOp};
@@ -349,11 +349,6 @@ impl Log for WalLog {
             }
         }
         Ok(true)
-    }
-
-    fn sync_engine(&self) -> Result<()> {
-        let engine = self.engine.upgrade().ok_or(ErrorKind::Closed)?;
-        engine.make_durable()
     }
 
     fn remove(&self) -> Result<()> {

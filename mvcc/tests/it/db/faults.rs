@@ -11,6 +11,9 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use parking_lot::Mutex;
+use varve_backend::Engine;
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_mvcc::{Db, Durability, EngineKind, Result};
 use varve_vfs::{CrashRule, Fault, File, FileHooks, Fs, FsHooks, Hooked, OpenOptions, SimFs};
 
@@ -330,5 +333,80 @@ fn a_database_that_was_moved_into_place_keeps_its_durable_writes() {
         let db = fixture.open();
         let revision = db.put("b", "").unwrap();
         assert_eq!(fixture.crashed().open().revision(), revision, "{engine}");
+    }
+}
+
+fn open_on_engine(fixture: &Fixture) -> Result<Db> {
+    let fs = fixture.disk.shared();
+    let engine: Arc<dyn Engine> = if fixture.engine == EngineKind::Btree {
+        let file = Path::new(PATH).join("db");
+        Arc::new(BtreeEngine::open(fs, file, BtreeOptions::default())?)
+    } else {
+        Arc::new(LsmEngine::open(fs, PATH, LsmOptions::default())?)
+    };
+    fixture.options().open_engine(engine)
+}
+
+#[test]
+fn a_backup_whose_name_was_not_synced_keeps_its_writes_however_it_is_opened() {
+    let by_file: fn(&Fixture) -> Result<Db> =
+        |fixture| fixture.options().open(Path::new(PATH).join("db"));
+    for (engine, open) in [
+        (EngineKind::Btree, by_file),
+        (EngineKind::Btree, open_on_engine),
+        (EngineKind::Lsm, open_on_engine),
+    ] {
+        let source = Fixture::new(engine);
+        let old = Path::new("/data/old");
+        source.options().open(old).unwrap().put("a", "").unwrap();
+        let interrupt = |failure| {
+            let fixture = source.crashed();
+            let db = fixture.options().read_only(true).open(old).unwrap();
+            let disk = &fixture.disk;
+            disk.fail_at(disk.op_count() + failure, Fault::Eio);
+            let has_failed = db.backup(PATH).is_err();
+            disk.heal();
+            (has_failed && disk.exists(PATH.as_ref()).unwrap()).then_some(fixture)
+        };
+        let fixture = (0..100).find_map(interrupt).unwrap();
+        let db = open(&fixture).unwrap();
+        let revision = db.put("b", "").unwrap();
+        assert_eq!(fixture.crashed().open().revision(), revision, "{engine}");
+    }
+}
+
+#[test]
+fn a_removed_log_does_not_return_after_writes_through_the_engine() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("a", "").unwrap();
+    db.put("b", "").unwrap();
+    db.flush().unwrap();
+    // The state of a process that was killed while it removed the log.
+    let fixture = fixture.crashed();
+    let dir = Path::new(PATH);
+    let renamed = fixture.disk.rename(&dir.join("db.wal"), &dir.join("old"));
+    renamed.unwrap();
+    let db = open_on_engine(&fixture).unwrap();
+    let revision = db.put("c", "").unwrap();
+    let fixture = fixture.crashed();
+    assert_eq!(open_on_engine(&fixture).unwrap().revision(), revision);
+}
+
+#[test]
+fn flushing_a_reopened_engine_makes_its_last_commit_durable() {
+    for failure in 0..12 {
+        let fixture = Fixture::new(EngineKind::Btree);
+        fixture.open().put("a", "").unwrap();
+        let db = open_on_engine(&fixture).unwrap();
+        let disk = &fixture.disk;
+        disk.fail_at(disk.op_count() + failure, Fault::Crash);
+        drop(db.put("b", ""));
+        drop(db);
+        disk.heal();
+        let db = open_on_engine(&fixture).unwrap();
+        db.flush().unwrap();
+        let found = fixture.crashed().open().revision();
+        assert_eq!(found, db.revision(), "{failure}");
     }
 }
