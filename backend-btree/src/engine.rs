@@ -487,7 +487,10 @@ impl Engine for BtreeEngine {
             return Ok(());
         }
         self.refuse_if_unusable(&writer)?;
-        self.sync_opened(&mut writer)
+        let synced = self.sync_opened(&mut writer);
+        // No commit was in progress, so the call can be repeated in any mode.
+        writer.failure.take_if(|error| error.is_shortage());
+        synced
     }
 
     fn prepare_reopening(&self) {

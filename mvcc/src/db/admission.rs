@@ -16,7 +16,7 @@ impl Shared {
             shortages.has_occurred.store(false, Ordering::Release);
             backend.force_commit()?;
         }
-        self.remove_old_log(store)?;
+        self.finish_recovery(store)?;
 
         let revision = (store.revision() + 1).cast_unsigned();
         match shortages.reserve.claim(revision, claim) {
@@ -34,11 +34,18 @@ impl Shared {
         Ok(shortages.reserve.claim(revision, claim)?)
     }
 
-    /// Removes the previous session's log, unless that is done.
-    pub(super) fn remove_old_log(&self, store: &Store) -> Result<()> {
-        if self.shortages.has_old_log.load(Ordering::Relaxed) {
-            self.remove_log(store)?;
-            self.shortages.has_old_log.store(false, Ordering::Relaxed);
+    /// Makes what the previous session left durable and removes its log, unless that is done.
+    pub(super) fn finish_recovery(&self, store: &Store) -> Result<()> {
+        if self.shortages.is_recovering.load(Ordering::Relaxed) {
+            if self.log.is_some() {
+                let engine = store.backend().engine();
+                self.shortages.retry(|| engine.sync_names())?;
+                // This also makes the last commit durable, with no sync after a clean close.
+                self.remove_log(store)?;
+            } else {
+                self.sync_opened(store)?;
+            }
+            self.shortages.is_recovering.store(false, Ordering::Relaxed);
         }
         Ok(())
     }

@@ -163,9 +163,6 @@ impl DbOptions {
         log: Option<Arc<dyn Log>>,
         reserve: Reserve,
     ) -> Result<Db> {
-        if !self.is_read_only {
-            engine.sync_names()?;
-        }
         let records = log.as_ref().map(|log| log.read()).transpose()?;
         let shared = Arc::new(Shared::open(engine, log, reserve, self)?);
         shared.replay(records.unwrap_or_default())?;
@@ -175,8 +172,8 @@ impl DbOptions {
             let lineage = shared.session.begin(&*shared.store()?, log.is_some())?;
             log.inspect(|log| log.bind(lineage));
             // The first write and the maintenance thread repeat these steps after a shortage.
-            let removed = shared.remove_old_log(&*shared.store()?);
-            match removed.and_then(|()| shared.run_maintenance()) {
+            let recovered = shared.finish_recovery(&*shared.store()?);
+            match recovered.and_then(|()| shared.run_maintenance()) {
                 Err(error) if !error.is_shortage() => return Err(error),
                 _ => shared.shortages.settle(0),
             }
@@ -274,7 +271,7 @@ impl Db {
     /// ```
     pub fn flush(&self) -> Result<()> {
         self.commit_to_engine()?;
-        self.shared().sync_opened()?;
+        self.shared().sync_opened(&*self.shared().store()?)?;
         self.handle.writer.take_rejection()
     }
 

@@ -269,11 +269,11 @@ impl Shared {
         Ok(())
     }
 
-    /// Makes the previous session's last commit durable, unless removing its log has done so.
-    pub(super) fn sync_opened(&self) -> Result<()> {
-        let has_old_log = self.shortages.has_old_log.load(Ordering::Relaxed);
-        if !self.is_read_only && (self.log.is_none() || has_old_log) {
-            let engine = self.store()?.backend().engine();
+    /// Makes the previous session's names and last commit durable, unless recovery has finished.
+    pub(super) fn sync_opened(&self, store: &Store) -> Result<()> {
+        if !self.is_read_only && self.shortages.is_recovering.load(Ordering::Relaxed) {
+            let engine = store.backend().engine();
+            self.shortages.retry(|| engine.sync_names())?;
             self.shortages.retry(|| engine.make_durable())?;
         }
         Ok(())
@@ -290,7 +290,8 @@ impl Shared {
             // Only the next open's speed depends on these, and `close` reports a failed store.
             drop(self.settle_debt(&store));
             store.save_index();
-            self.remove_log(&store).and(store.close())
+            let removed = self.remove_log(&store);
+            removed.and(self.sync_opened(&store)).and(store.close())
         };
         if let Some(log) = &self.log {
             log.close();

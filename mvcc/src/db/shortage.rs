@@ -37,8 +37,8 @@ pub(super) struct Shortages {
     pub has_occurred: AtomicBool,
     /// The database has stalled since the maintenance thread last checked.
     pub has_stalled: AtomicBool,
-    /// The previous session's log still exists. It may have unacknowledged records for the next revisions.
-    pub has_old_log: AtomicBool,
+    /// What the previous session left may not be durable, and its log may have unacknowledged records for the next revisions.
+    pub is_recovering: AtomicBool,
     commits_without_log: AtomicU32,
     /// The remaining [`TRIM_TICKS`], and the engine's size at the last tick.
     trim_ticks: AtomicU32,
@@ -54,7 +54,7 @@ impl Shortages {
     ) -> Arc<Self> {
         Arc::new(Self {
             engine: Arc::downgrade(engine),
-            has_old_log: AtomicBool::new(log.is_some()),
+            is_recovering: AtomicBool::new(true),
             log,
             reserve,
             maintenance,

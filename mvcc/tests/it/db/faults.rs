@@ -8,6 +8,7 @@ use std::io;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use fastrand::Rng;
 use parking_lot::Mutex;
@@ -408,5 +409,92 @@ fn flushing_a_reopened_engine_makes_its_last_commit_durable() {
         db.flush().unwrap();
         let found = fixture.crashed().open().revision();
         assert_eq!(found, db.revision(), "{failure}");
+    }
+}
+
+#[test]
+fn a_deletion_that_is_repeated_on_a_reopened_engine_is_durable() {
+    for failure in 0..12 {
+        let fixture = Fixture::new(EngineKind::Btree);
+        fixture.open().put("a", "").unwrap();
+        let db = open_on_engine(&fixture).unwrap();
+        let disk = &fixture.disk;
+        disk.fail_at(disk.op_count() + failure, Fault::Crash);
+        drop(db.delete("a"));
+        drop(db);
+        disk.heal();
+        let db = open_on_engine(&fixture).unwrap();
+        db.delete("a").unwrap();
+        let found = fixture.crashed().open().get("a").unwrap();
+        assert_eq!(found, None, "{failure}");
+    }
+}
+
+/// A file system that needs space to sync a directory, or else to overwrite a file.
+#[derive(Clone, Debug)]
+struct NeedsSpace {
+    is_full: Arc<AtomicBool>,
+    for_dirs: bool,
+}
+
+impl NeedsSpace {
+    fn check(&self, is_dir: bool) -> io::Result<()> {
+        if is_dir == self.for_dirs && self.is_full.load(Ordering::SeqCst) {
+            return Err(io::ErrorKind::StorageFull.into());
+        }
+        Ok(())
+    }
+}
+
+impl FsHooks for NeedsSpace {
+    fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
+        Ok(Box::new(Hooked::new(fs.open(path, options)?, self.clone())))
+    }
+
+    fn sync_dir(&self, fs: &dyn Fs, path: &Path) -> io::Result<()> {
+        self.check(true).and_then(|()| fs.sync_dir(path))
+    }
+}
+
+impl FileHooks for NeedsSpace {
+    fn write_at(&self, file: &dyn File, buf: &[u8], offset: u64) -> io::Result<usize> {
+        self.check(false).and_then(|()| file.write_at(buf, offset))
+    }
+}
+
+#[test]
+fn a_database_that_lacks_space_to_sync_what_it_found_opens_and_resumes() {
+    for (how, for_dirs) in [
+        ("directory", true),
+        ("file", true),
+        ("engine", true),
+        ("engine", false),
+    ] {
+        let fixture = Fixture::new(EngineKind::Btree);
+        fixture.open().put("a", "").unwrap();
+        let is_full = Arc::new(AtomicBool::new(true));
+        let hooks = NeedsSpace {
+            is_full: Arc::clone(&is_full),
+            for_dirs,
+        };
+        let fs: Arc<dyn Fs> = Arc::new(Hooked::new(fixture.disk.shared(), hooks));
+        let options = fixture.options().file_system(Arc::clone(&fs));
+        let file = Path::new(PATH).join("db");
+        let db = match how {
+            "directory" => options.open(PATH),
+            "file" => options.open(file),
+            _ => {
+                let engine = BtreeEngine::open(fs, file, BtreeOptions::default());
+                options.open_engine(Arc::new(engine.unwrap()))
+            }
+        };
+        let db = db.unwrap();
+        assert!(db.get("a").unwrap().is_some(), "{how}");
+        assert!(db.put("b", "").unwrap_err().is_shortage(), "{how}");
+        assert!(db.delete("b").unwrap_err().is_shortage(), "{how}");
+        assert!(db.flush().unwrap_err().is_shortage(), "{how}");
+        is_full.store(false, Ordering::SeqCst);
+        let revision = db.put("b", "").unwrap();
+        assert_eq!(fixture.crashed().open().revision(), revision, "{how}");
     }
 }
