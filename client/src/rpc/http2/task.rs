@@ -52,7 +52,7 @@ pub(super) struct Task<S> {
     /// Read, and not understood yet.
     input: BytesMut,
     read_bytes: usize,
-    /// Bytes that were written.
+    /// Bytes that were written, or may have been by a write that failed.
     written: u64,
     /// Whether the stream has kept some of them: one with TLS takes more than its socket.
     keeps_some: bool,
@@ -261,9 +261,15 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
         while self.wire.has_output() {
             let mut slices = [IoSlice::new(&[]); SLICES];
             let count = self.wire.output(&mut slices);
-            match Pin::new(&mut self.stream).poll_write_vectored(cx, &slices[..count])? {
-                Poll::Ready(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Poll::Ready(written) => {
+            let slices = &slices[..count];
+            match Pin::new(&mut self.stream).poll_write_vectored(cx, slices) {
+                Poll::Ready(Err(error)) => {
+                    // TLS can send some records before it fails, so these requests must not be repeated.
+                    self.written += slices.iter().map(|slice| slice.len() as u64).sum::<u64>();
+                    return Err(error);
+                }
+                Poll::Ready(Ok(0)) => return Err(io::ErrorKind::WriteZero.into()),
+                Poll::Ready(Ok(written)) => {
                     self.wire.wrote(written);
                     self.written += written as u64;
                     has_written = true;

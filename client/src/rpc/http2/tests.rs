@@ -1,11 +1,17 @@
 //! Calls of a server that does what each test says.
-use std::io::IoSlice;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, BufStream, DuplexStream, duplex};
+use tokio::io::{
+    AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufStream, DuplexStream, duplex,
+};
 use tokio::time::timeout;
+use varve_tls::{TlsFiles, self_signed};
 use varve_wire::hpack::Block;
 use varve_wire::{Event, Keepalive, Options, Reason, StreamId};
 
@@ -15,13 +21,13 @@ use crate::rpc::wire::{Failure, wrap};
 use crate::{Client, Config, InProcess, Method};
 
 /// The server's side.
-struct Server {
-    io: DuplexStream,
+struct Server<S = DuplexStream> {
+    io: S,
     wire: varve_wire::Connection,
     input: BytesMut,
 }
 
-impl Server {
+impl<S: AsyncRead + AsyncWrite + Unpin> Server<S> {
     /// Writes all that it has to say.
     async fn write(&mut self) {
         while self.wire.has_output() {
@@ -158,6 +164,73 @@ async fn a_lost_connection_says_which_requests_never_left() {
     );
     assert!(unsent.next().await.unwrap_err().unsent);
     assert!(call(&connection, b"x").unwrap_err().unsent);
+}
+
+/// A socket that is reset after a number of writes.
+struct Breaking<S> {
+    socket: S,
+    writes_left: Arc<AtomicUsize>,
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for Breaking<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        if self.writes_left.load(Ordering::Relaxed) == 0 {
+            return Poll::Ready(Err(io::ErrorKind::ConnectionReset.into()));
+        }
+        self.writes_left.fetch_sub(1, Ordering::Relaxed);
+        Pin::new(&mut self.socket).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
+
+#[tokio::test]
+async fn a_request_that_left_during_a_failed_tls_write_is_not_unsent() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = self_signed(dir.path(), &["localhost".to_owned()], 1).unwrap();
+    let trust = TlsFiles {
+        trusted_ca: Some(files.cert.clone()),
+        ..TlsFiles::default()
+    };
+    let (client_tls, server_tls) = (trust.client().unwrap(), files.server(&[]).unwrap());
+    let (near, far) = duplex(1 << 20);
+    let (reader, socket) = tokio::io::split(near);
+    let writes_left = Arc::new(AtomicUsize::new(usize::MAX));
+    let writer = Breaking {
+        socket,
+        writes_left: Arc::clone(&writes_left),
+    };
+    let near = client_tls.connect("localhost", tokio::io::join(reader, writer));
+    let (near, far) = tokio::join!(near, server_tls.accept(far, None));
+    let mut server = Server {
+        io: far.unwrap(),
+        wire: varve_wire::Connection::new(Options::default()),
+        input: BytesMut::new(),
+    };
+    server.write().await;
+    let connection = Connection::start(near.unwrap(), None).await.unwrap();
+    let mut first = call(&connection, b"x").unwrap();
+    let (stream, _) = server.request().await;
+    server.answer(stream, b"");
+    server.write().await;
+    only_answer(&mut first).await.unwrap();
+
+    // These need two TLS records, and only the first one leaves.
+    writes_left.store(1, Ordering::Relaxed);
+    let mut arrived = call(&connection, b"once").unwrap();
+    let _long = call(&connection, &[0; 16_384]).unwrap();
+    assert_eq!(server.request().await.1, wrap(b"once"));
+    assert!(!arrived.next().await.unwrap_err().unsent);
 }
 
 /// Programs that block on one call after the other may do so in a runtime for each.
