@@ -42,7 +42,7 @@ pub use compat_version::CompatVersion;
 pub use engine_kind::EngineKind;
 pub use error::StartError;
 pub use initial_cluster::InitialCluster;
-pub use new_cluster::{Changes, Identity, MemberPlace, create};
+pub use new_cluster::{Changes, Identity, MemberPlace, create, create_on_engine};
 pub use promotion::report::{Promoted, Recency};
 pub use promotion::{PromoteOptions, Standby};
 pub use recovery::outcome::{Reached, Recovered, ReplayError};

@@ -113,15 +113,30 @@ pub fn create<E: From<StartError>>(
     changes: Changes,
     fill: impl FnOnce(&Path) -> Result<(), E>,
 ) -> Result<(), E> {
-    let initial = InitialState {
-        identity: identity.clone(),
-        database: None,
-        cluster_id: identity.cluster_id(),
-        revision: 0,
-        v2: None,
-    };
-    create_with(fs, place, changes, |_, database| {
-        fill(database).map(|()| (initial, ()))
+    create_on_engine(fs, place, identity, changes, |_, file| {
+        fill(file).map(|()| None)
+    })
+}
+
+/// Like [`create`], for any engine. `fill` receives the staged `snap` directory and the path of a B+tree file in it. It
+/// returns the database that it wrote, unless that is this file.
+#[doc(hidden)]
+pub fn create_on_engine<E: From<StartError>>(
+    fs: &DynFs,
+    place: &MemberPlace,
+    identity: &Identity,
+    changes: Changes,
+    fill: impl FnOnce(&Path, &Path) -> Result<Option<Database>, E>,
+) -> Result<(), E> {
+    create_with(fs, place, changes, |member, file| {
+        let initial = InitialState {
+            identity: identity.clone(),
+            database: fill(&member.join(SNAP), file)?,
+            cluster_id: identity.cluster_id(),
+            revision: 0,
+            v2: None,
+        };
+        Ok((initial, ()))
     })
 }
 

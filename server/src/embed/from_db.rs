@@ -5,12 +5,14 @@ use std::sync::Arc;
 use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::Db;
-use varve_state::{Changes, Identity, MemberPlace, StartError, create};
-use varve_vfs::DynFs;
+use varve_state::database::Database;
+use varve_state::{Changes, Identity, MemberPlace, StartError, create_on_engine};
 
 use super::builder::ServerBuilder;
 use super::server::Server;
 use crate::config::{Config, EngineKind};
+use crate::start::Storage;
+use crate::start::bootstrap::engine_options;
 
 impl ServerBuilder {
     /// Like [`start`](Self::start), but first creates the data directory with a copy of the `varve_mvcc::Db` at `path`.
@@ -25,19 +27,15 @@ impl ServerBuilder {
     pub fn start_from_db(self, path: impl AsRef<Path>) -> Result<Server, StartError> {
         let path = path.as_ref();
         // The member's ID depends on its peer port.
-        let bound = self.clone().bind()?;
-        let config = &bound.config;
-        create_member(&bound.settings.storage().fs, config, path).map_err(|cause| {
+        let bound = self.bind()?;
+        create_member(bound.settings.storage(), &bound.config, path).map_err(|cause| {
             StartError::Other(format!("failed to start from {}: {cause}", path.display()))
         })?;
-        if let Some(engine) = config.engine.filter(|kind| *kind != EngineKind::Btree) {
-            self.data_dir(&config.data_dir).convert(engine)?;
-        }
         bound.start()
     }
 }
 
-fn create_member(fs: &DynFs, config: &Config, db: &Path) -> Result<(), StartError> {
+fn create_member(storage: Storage, config: &Config, db: &Path) -> Result<(), StartError> {
     // Other initial members would share the cluster's ID, but not its data.
     if config.initial_cluster.len() != 1
         || !config.initial_cluster_is_new
@@ -54,16 +52,31 @@ fn create_member(fs: &DynFs, config: &Config, db: &Path) -> Result<(), StartErro
         .verify(name, &config.initial_advertise_peer_urls)
         .and_then(|()| Identity::new(name, cluster, &config.initial_cluster_token))
         .map_err(StartError::Other)?;
+    let fs = &storage.fs;
     let place = MemberPlace::new(config.data_dir.clone(), config.wal_dir.as_deref());
     place.check_is_empty(fs).map_err(|cause| {
         StartError::Other(format!("{cause}; to restart a member, call start()"))
     })?;
-    create(fs, &place, &identity, Changes::default(), |file| {
+    let mut options = engine_options(config);
+    options.custom = storage.custom_engine;
+    // The conversion is staged too, so that its failure leaves no member on the wrong engine.
+    create_on_engine(fs, &place, &identity, Changes::default(), |snap, file| {
+        let wanted = Database::find(fs, snap, config.engine, options)?;
         let options = BtreeOptions {
             mmap: false,
             ..BtreeOptions::default()
         };
         let engine: Arc<dyn Engine> = Arc::new(BtreeEngine::open(fs.clone(), file, options)?);
-        Ok(Db::copy_for_server(db, &engine)?)
+        Db::copy_for_server(db, &engine)?;
+        drop(engine);
+        if wanted.kind == EngineKind::Btree {
+            return Ok(None);
+        }
+        let copy = Database {
+            kind: EngineKind::Btree,
+            ..wanted.clone()
+        };
+        copy.convert(wanted.kind, &mut |_| ())?;
+        Ok(Some(wanted))
     })
 }

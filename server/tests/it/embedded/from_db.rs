@@ -4,9 +4,11 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_client::proto::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
 use varve_mvcc::{Db, ManualClock};
 use varve_server::{EngineKind, ServerBuilder};
+use varve_vfs::RealFs;
 
 use super::{TIMEOUT, builder, get, put, ready, restart};
 use crate::harness::{own_address, scratch};
@@ -113,6 +115,24 @@ async fn a_start_that_could_lose_data_is_rejected() {
     assert_fails(member(), &db, "to restart a member, call start()");
     assert_fails(builder(), &data.join("member/snap"), "restore a snapshot");
     assert_eq!(get(&ready(member()).client(), "color").await, "green");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_start_whose_engine_failed_can_be_repeated() {
+    let dir = scratch();
+    let (db, data) = (dir.path().join("db"), dir.path().join("data"));
+    write_db(&db, varve_mvcc::EngineKind::Btree);
+    let member = |file: &'static str| {
+        builder().data_dir(&data).custom_engine("own", move |dir| {
+            BtreeEngine::open(RealFs::shared(), &dir.join(file), BtreeOptions::default())
+        })
+    };
+
+    let error = member("missing/file").start_from_db(&db).unwrap_err();
+    assert!(error.to_string().contains("missing/file"), "{error}");
+    let server = member("file").start_from_db(&db).unwrap();
+    server.wait_ready(TIMEOUT).unwrap();
+    assert_eq!(get(&restart(server).client(), "color").await, "blue");
 }
 
 #[test]
