@@ -21,6 +21,7 @@ mod faults;
 mod given_up;
 pub(crate) mod group;
 mod in_turn;
+mod join;
 mod load;
 mod lost_entries;
 mod membership;

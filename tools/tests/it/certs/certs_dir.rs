@@ -102,16 +102,17 @@ fn cluster(pki: &Pki) -> ([Process; 3], [Ipv4Addr; 3], String) {
 #[test]
 fn five_flags_start_a_secure_cluster_that_grows_without_restarts() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
-    let (_members, [a, ..], cluster) = cluster(&pki);
+    let (_members, [a, ..], _) = cluster(&pki);
     pki.assert_mtls(a);
 
+    fs::write(pki.path("password"), "secret").unwrap();
+    let enable = "auth enable --root-password-file=password";
+    pki.dir_ctl(a, enable).unwrap();
+
     let d = pki.member("d");
-    let url = format!("https://{d}:{PEER_PORT}");
-    let add = format!("member add d --learner --peer-urls={url}");
-    wait_for("a healthy cluster", || pki.dir_ctl(a, &add).ok());
     // The name and the data directory follow from the certificate.
     let joining = format!(
-        "--certs-dir=tls --advertise-host={d}:{CLIENT_PORT} --initial-cluster={cluster},d={url} --initial-cluster-state=existing"
+        "--certs-dir=tls --advertise-host={d}:{CLIENT_PORT} --join=https://{a}:{CLIENT_PORT}"
     );
     let checked = run_preflight(&pki, &joining);
     let verified = "--peer-cert-allowed-hostname is";
@@ -119,9 +120,16 @@ fn five_flags_start_a_secure_cluster_that_grows_without_restarts() {
         checked.contains(verified) && checked.contains("Preflight passed"),
         "{checked}"
     );
+    // A member's certificate has no authority to add one.
+    let mut denied = pki.spawn(&program("varve"), "denied", &joining);
+    assert!(!denied.wait(TIMEOUT).unwrap().success());
+    assert!(denied.output().contains("--join needs the root user"));
+
+    pki.certs("create tls --client root");
     let _d = pki.spawn(&program("varve"), "d", &joining);
-    wait_for("the learner to catch up", || {
-        let value = pki.dir_ctl(d, "get key --consistency=s").ok()?;
+    // A learner would reject this read.
+    wait_for("the promotion", || {
+        let value = pki.dir_ctl(d, "get key --cert-name=root").ok()?;
         (value == "key\nvalue\n").then_some(())
     });
     assert!(pki.path("d.etcd/member").exists());
