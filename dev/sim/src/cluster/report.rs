@@ -101,6 +101,8 @@ stats! {
     forced: "forced clusters",
     /// Members that were cloned.
     clones: "clones",
+    /// Members that became voters with `--join`.
+    self_joins: "joins with --join",
     /// Members that the operator replaced.
     replaced: "manual replacements",
     /// Standbys that became a new cluster.

@@ -75,6 +75,9 @@ bugs! {
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 13, "has revision 1";
     an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 17, "keeps running beside";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
+    a_join_that_is_recorded_late: JoinRecordedLate, Recovery, 1, "not healthy";
+    a_promotion_of_an_operators_learner: AddedLearnerPromoted, Recovery, 1, "promoted itself";
+    a_removed_joiner_that_returns: RemovedJoinerReturns, Recovery, 1, "is back after its removal";
     members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 3, "state machine safety:";
     a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 6, "claims an age";
     a_spliced_rollback: IndexIdentifiesEntry, Archive, 0, "exact restore:";

@@ -84,6 +84,7 @@ fn no_history_loses_a_write_or_gets_anothers() {
         stats.restores,
         stats.forced,
         stats.clones,
+        stats.self_joins,
         stats.replaced,
         stats.promotions,
     ];

@@ -28,6 +28,8 @@ pub enum Episode {
     Outvote,
     /// A member copies a wrong database while the only intact member is cut off.
     WrongDonor,
+    /// Machines add themselves with `--join`, and are removed again.
+    Join,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -53,6 +55,7 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend((seed % 7 == 3).then_some(Episode::OldMembers));
     episodes.extend((seed % 14 == 5).then_some(Episode::Outvote));
     episodes.extend((seed % 14 == 12).then_some(Episode::WrongDonor));
+    episodes.extend((seed % 5 == 1).then_some(Episode::Join));
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

@@ -24,6 +24,9 @@ const TOO_OLD: &str = "runs as etcd";
 const ROUND: u64 = 3 * TICK;
 /// Such a start counts its time this much faster, which keeps a run short.
 const HASTE: u32 = 10;
+/// What a member says that `--join` could not add, and for how long it must have tried.
+const NOT_JOINED: &str = "failed to join the cluster";
+const JOIN_WAIT: u64 = 600_000 / HASTE as u64;
 /// The supervisor's pause after an exit.
 const RESTART: u64 = 15 * TICK;
 
@@ -359,7 +362,9 @@ impl World<'_> {
         self.stats.exits += 1;
         self.log(format_args!("{id} fails: {error}"));
         let slot = self.slot(id);
+        let has_waited = |running: &Running| self.now() >= running.began + JOIN_WAIT;
         let is_excused = slot.is_touched
+            || error.contains(NOT_JOINED) && slot.running.as_deref().is_some_and(has_waited)
             || slot.standing == Standing::Joining
             || slot.misread == Some(Misread::UntilRepair)
             // A removed member reports the error of its last commit, and does not restart itself.
