@@ -37,6 +37,10 @@ impl Api {
         }
     }
 
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
     /// Calls `/v3/METHOD`, and logs in if the server requires it.
     pub(crate) fn call(&self, method: &str, request: &Value, timeout: Duration) -> Result<Value> {
         match self.call_once(method, request, timeout) {

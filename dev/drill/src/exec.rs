@@ -2,6 +2,7 @@
 
 mod aging;
 mod damage;
+mod join;
 mod malformed;
 mod membership;
 mod observe;
@@ -267,6 +268,11 @@ impl World {
                 learner,
                 reuse_address,
             } => self.add_new(member, via, learner, reuse_address),
+            Step::Join {
+                member,
+                via,
+                ref kills,
+            } => self.join_by_itself(member, via, kills),
             Step::Promote { member } => self.promote(member),
             Step::LoseResponses { member } => self.lose_responses(member),
             Step::Send(_) => Err(skip("only a comparison sends generated requests")),

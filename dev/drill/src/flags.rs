@@ -64,7 +64,7 @@ const RULES: &[(&str, Rule)] = &[
     ("archive-max-bytes", Draw(USUAL, &["1073741824"])),
 
     ("name data-dir wal-dir listen-peer-urls listen-client-urls advertise-client-urls initial-advertise-peer-urls \
-      initial-cluster initial-cluster-state initial-cluster-token", Exclude("identifies the member")),
+      initial-cluster initial-cluster-state initial-cluster-token join", Exclude("identifies the member")),
     ("compat-version backend archive archive-lag auto-rejoin serve-as-learner leader-priority force-new-cluster \
       peer-cert-file peer-key-file peer-client-cert-auth peer-trusted-ca-file",
         Exclude("the plan sets it, because the checks depend on it")),
@@ -78,7 +78,7 @@ const RULES: &[(&str, Rule)] = &[
     ("enable-grpc-gateway listen-client-http-urls host-whitelist cert-file key-file client-* trusted-ca-file auto-tls",
         Exclude("the drill's clients use the plaintext gateway")),
     ("peer-auto-tls peer-client-cert-file peer-client-key-file peer-crl-file peer-cert-allowed-* cipher-suites \
-      self-signed-cert-validity auth-token archive-key-file limits-file certs-dir advertise-host",
+      self-signed-cert-validity auth-token archive-key-file limits-file certs-dir advertise-host join-*",
         Exclude("needs keys, certificates or files that the drill does not create")),
     ("discovery* enable-distributed-tracing distributed-tracing-* listen-metrics-urls",
         Exclude("needs another service or address")),

@@ -140,6 +140,8 @@ pub(crate) struct Member {
     /// The contents of a volume that is not mounted yet.
     pub(crate) hidden: Option<Contents>,
     pub(crate) backup: Option<(PathBuf, Contents)>,
+    /// Set while the member adds itself.
+    pub(crate) join_flags: Vec<String>,
 }
 
 impl Member {
@@ -156,6 +158,7 @@ impl Member {
             forcing: None,
             hidden: None,
             backup: None,
+            join_flags: Vec::new(),
         }
     }
 

@@ -249,6 +249,12 @@ pub(crate) enum Step {
         learner: bool,
         reuse_address: bool,
     },
+    /// Starts a member with `--join`. Its first processes are killed after `kills` milliseconds.
+    Join {
+        member: Name,
+        via: Name,
+        kills: Vec<u16>,
+    },
     Promote {
         member: Name,
     },
@@ -501,7 +507,9 @@ impl Step {
     /// The members that the step uses, and those that it creates.
     pub(crate) fn names(&self) -> (Vec<Name>, Vec<Name>) {
         let used = match self {
-            Self::Add { via, member, .. } => return (vec![*via], vec![*member]),
+            Self::Add { via, member, .. } | Self::Join { via, member, .. } => {
+                return (vec![*via], vec![*member]);
+            }
             Self::Clone { member, to, .. } => return (vec![*member], vec![*to]),
             Self::Twin { of, members } => return (vec![*of], members.clone()),
             Self::Promote { member }

@@ -22,8 +22,8 @@ pub(super) struct Listed {
     pub(super) id: u64,
     pub(super) role: Role,
     pub(super) address: Option<Address>,
-    name: String,
-    url: String,
+    pub(super) name: String,
+    pub(super) url: String,
 }
 
 impl World {
@@ -65,7 +65,12 @@ impl World {
 
     /// Returns a serving member of the same history as `name`, if the cluster will have a quorum after a change that
     /// `adds` voters, and that leaves out `name` if it `leaves`.
-    fn coordinator(&mut self, name: Name, adds: usize, leaves: bool) -> Result<Arc<Endpoint>> {
+    pub(super) fn coordinator(
+        &mut self,
+        name: Name,
+        adds: usize,
+        leaves: bool,
+    ) -> Result<Arc<Endpoint>> {
         let history = self.active(name)?.history();
         let mut serving =
             self.settle(&self.select(|member| member.history() == history && !member.is_retired))?;
@@ -92,7 +97,7 @@ impl World {
         })
     }
 
-    fn id_at(&self, endpoint: &Endpoint, address: Address) -> Result<Option<u64>> {
+    pub(super) fn id_at(&self, endpoint: &Endpoint, address: Address) -> Result<Option<u64>> {
         let (_, listed) = self.list_members(endpoint).map_err(skip)?;
         Ok(listed
             .iter()

@@ -230,7 +230,8 @@ impl World {
                 flags
                     .iter()
                     .map(|(flag, value)| format!("--{flag}={value}")),
-            );
+            )
+            .args(&member.join_flags);
         command
     }
 

@@ -146,6 +146,9 @@ impl Display for Step {
                 when(learner, " as a learner"),
                 address(reuse_address)
             ),
+            Self::Join { member, via, kills } => format!(
+                "Start {member} with --join to the cluster of {via}, and kill it after {kills:?} ms"
+            ),
             Self::Promote { member } => format!("Promote {member}"),
             Self::LoseResponses { member } => format!(
                 "Break all peer streams and lose some responses, while writing to the cluster of {member}"

@@ -16,7 +16,8 @@ use crate::flags::Flags;
 type Draw = fn(&mut Generator);
 
 /// Each kind of action, with the percentage of seeds that enable it.
-const KINDS: [(u8, Draw); 20] = [
+const KINDS: [(u8, Draw); 21] = [
+    (25, Generator::join),
     (12, Generator::age),
     (12, Generator::stop),
     (8, Generator::freeze),
@@ -40,11 +41,12 @@ const KINDS: [(u8, Draw); 20] = [
 ];
 
 /// The same for the seeds that have only planned maintenance. No listed case can hide a failure there.
-const MAINTENANCE: [(u8, Draw); 10] = [
+const MAINTENANCE: [(u8, Draw); 11] = [
     (70, Generator::rolling_restart),
     (60, Generator::restart),
     (50, Generator::add),
     (50, Generator::add_learners),
+    (50, Generator::join),
     (25, Generator::remove),
     (15, Generator::readdress),
     (15, Generator::swap),
@@ -388,6 +390,16 @@ impl Generator {
         let step = Step::Swap { members };
         self.pending.push(step.clone());
         self.steps.push(step);
+    }
+
+    fn join(&mut self) {
+        let via = self.member();
+        let Some(&[member]) = self.new_names(1).as_deref() else {
+            return self.remove();
+        };
+        self.cluster(via).push(member);
+        let kills = (0..self.rng.u8(..4)).map(|_| self.rng.u16(..400)).collect();
+        self.steps.push(Step::Join { member, via, kills });
     }
 
     fn add(&mut self) {

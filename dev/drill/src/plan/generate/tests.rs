@@ -24,5 +24,5 @@ fn a_maintenance_plan_loses_no_data() {
 fn a_few_hundred_seeds_draw_every_step() {
     let steps = (0..300).flat_map(|seed| generate(seed).steps);
     let kinds: HashSet<_> = steps.map(|step| std::mem::discriminant(&step)).collect();
-    assert_eq!(kinds.len(), 33);
+    assert_eq!(kinds.len(), 34);
 }
