@@ -16,6 +16,7 @@ import time
 import tomllib
 import unittest
 from contextlib import closing
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -217,6 +218,7 @@ class Manifests(Release):
             ({"members": 1, "tls": {"source": "none"}}, ["db-auth"], ["https", "PodDisruptionBudget"]),
             ({"tls": {"source": "existing"}, "auth": {"enabled": False}}, ["db-member-tls"], ['"Secret"', "db-auth"]),
             ({"tls": cert_manager | {"clientCertAuth": False}}, ['"Certificate"'], ["db-root-tls"]),
+            ({"replicas": 5, "tls": {"clientCertAuth": False}}, ["--join-password-file"], ["--join-cert-file"]),
             (everything, ["PodMonitor", "VarveNoLeader", "panels", '"team"', "db-4="], ['"Secret"']),
             (everything | {"restore": ["restore"], "clusterToken": "2"}, ["db-restore-4"], ["StatefulSet"]),
         ]
@@ -228,7 +230,9 @@ class Manifests(Release):
 
     def test_bad_values_are_rejected(self) -> None:
         self.rejects("members", members=2)
-        self.rejects("replicas", replicas=5)
+        self.rejects("replicas", replicas=0)
+        self.rejects("only to an existing cluster", replicas=5)
+        self.rejects("cannot restore with replicas", replicas=5, restore=["restore"], clusterToken="2")
         self.rejects("invalid name", fullnameOverride="a.b")
         self.rejects("enabled=false", enabled=False)
         self.rejects("image.repository", image={})
@@ -274,9 +278,23 @@ class Manifests(Release):
         self.assertEqual([hook["name"] for hook in upgrade["hooks"]], ["db-auth"])
         self.assertEqual(self.secret("db-root-password"), {"password": "new"})
 
-    def test_membership_is_fixed(self) -> None:
+    def test_only_pods_of_removed_members_are_dropped(self) -> None:
         self.deploy()
-        self.rejects("from 3 to 5.*Restore or resize", members=5)
+        self.set_pods("ready", "ready", "ready")
+        self.deploy(replicas=4)
+        template = self.stateful_set()["spec"]["template"]
+        self.assertIn("--join=", json.dumps(template))
+        self.deploy(replicas=5)
+        self.assertEqual(self.stateful_set()["spec"]["template"], template)
+        self.set_pods("ready", "ready", "ready", "ready", "down")
+        self.rejects("shrink to 3 while db-3 is a member", replicas=3)
+        self.rejects("shrink to 3 while db-3 is a member", replicas=None)
+        self.deploy(replicas=4)
+        self.assertEqual(self.stateful_set()["spec"]["replicas"], 4)
+
+    def test_the_founding_members_are_fixed(self) -> None:
+        self.deploy()
+        self.rejects("from 3 to 5: set replicas", members=5)
         self.rejects("TLS on or off", tls={"source": "none"})
         self.rejects("installed cluster", restore=["restore"], clusterToken="2")
         without_lookups = self.helm("template", "--kube-version=1.34.0", members=1)
@@ -386,7 +404,7 @@ class Lifecycle(Release):
 
     def check(self, step: str) -> set[int]:
         """Writes a key, checks that every member has the keys of all steps, and returns the member IDs."""
-        size = self.values.get("members", 3)
+        size = self.values.get("replicas") or self.values.get("members", 3)
 
         def voters() -> set[int]:
             members = json.loads(self.ctl("member", "list", "-wjson"))["members"]
@@ -497,6 +515,37 @@ class Lifecycle(Release):
         self.trust("next")
         self.assertRaises(CommandError, self.curl, app, 2379)
         self.assertEqual(self.members()[:2], running)
+
+    def resize(self, replicas: int) -> set[int]:
+        """Follows the guide."""
+        leaving = [f"db-{index}" for index in range(replicas, len(self.members()))]
+        for name in reversed(leaving):
+            wait_for(f"the removal of {name}", partial(self.ctl, "member", "remove", name))
+            self.kubectl("wait", "--for=condition=ready=false", f"--timeout={TIMEOUT}s", "pod", name)
+        self.values["replicas"] = replicas
+        self.helm("upgrade")
+        for name in leaving:
+            self.kubectl("delete", "pvc", f"data-{name}")
+        self.kubectl("rollout", "status", "statefulset/db")
+        return self.check(f"{replicas} replicas")
+
+    def test_three_members_grow_and_shrink(self) -> None:
+        self.helm("install")
+        original = self.check("install")
+        self.assertLess(original, self.resize(5))
+        running = self.members()[:3]
+        self.assertEqual(self.resize(3), original)
+        self.assertLess(original, self.resize(4))
+        self.assertEqual(self.members()[:3], running)
+
+    def test_one_member_grows_with_a_password_and_never_starts_a_second_cluster(self) -> None:
+        self.values |= {"members": 1, "tls": {"clientCertAuth": False}}
+        self.helm("install")
+        self.login = [f"--user=root:{self.secret('db-root-password')['password']}"]
+        self.check("install")
+        grown = self.resize(3)
+        self.wipe("db-0")
+        self.assertEqual(len(self.check("wiped volume") - grown), 1)
 
     def test_one_plaintext_member_is_restored_as_five_with_tls(self) -> None:
         self.enable_archive()

@@ -6,8 +6,10 @@ enabled: true
 # Fixed at installation. Default: the release name.
 fullnameOverride: ""
 
-# 1, 3 or 5. Fixed at installation.
+# The number of members that create the cluster: 1, 3 or 5. Fixed at installation.
 members: 3
+# Set this on a running cluster to change its size. Remove members before you lower it. Default: `members`.
+replicas: null
 # Makes the cluster ID unique. Set a new value for each restore. Default: NAMESPACE/NAME.
 clusterToken: ""
 clusterDomain: cluster.local

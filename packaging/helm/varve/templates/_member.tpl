@@ -1,7 +1,10 @@
 {{/* The StatefulSet's pod template. */}}
 {{- define "varve.member" -}}
 {{- $scheme := include "varve.scheme" . }}
-{{- $url := include "varve.url" (list . "$(POD_NAME)") -}}
+{{- $url := include "varve.url" (list . "$(POD_NAME)") }}
+{{- $hasPeers := gt (include "varve.size" . | int) 1 }}
+{{- $hasRootCert := and (eq $scheme "https") .Values.tls.clientCertAuth }}
+{{- $needsPassword := and .Values.replicas .Values.auth.enabled (not $hasRootCert) -}}
 metadata:
   labels:
     {{- include "varve.selector" . | nindent 4 }}
@@ -24,8 +27,21 @@ spec:
         {{- /* Helm reads numbers as floats, and would print 1e+06. */}}
         {{- $retention := .Values.autoCompactionRetention }}
         - {{ kindIs "string" $retention | ternary $retention (int64 $retention) | print "--auto-compaction-retention=" | quote }}
-        {{- if gt (int .Values.members) 1 }}
+        {{- if $hasPeers }}
         - --auto-rejoin
+        {{- end }}
+        {{- if .Values.replicas }}
+        # From now on, --initial-cluster may be incomplete, so no empty member may create a cluster from it.
+        - --join={{ include "varve.endpoint" . }}
+        {{- if eq $scheme "https" }}
+        - --join-trusted-ca-file=/etc/varve/ca/ca.crt
+        {{- end }}
+        {{- if $hasRootCert }}
+        - --join-cert-file=/etc/varve/root/tls.crt
+        - --join-key-file=/etc/varve/root/tls.key
+        {{- else if $needsPassword }}
+        - --join-password-file=/etc/varve/auth/password
+        {{- end }}
         {{- end }}
         {{- if eq $scheme "https" }}
         - --cert-file=/etc/varve/member/tls.crt
@@ -78,7 +94,7 @@ spec:
       readinessProbe:
         httpGet: {path: /readyz, port: metrics}
         {{- $cache := dig "dnsCacheSeconds" 30 .Values.AsMap | int }}
-        {{- if and $cache (gt (int .Values.members) 1) }}
+        {{- if and $cache $hasPeers }}
         # Peers dial the pod's old address until DNS caches expire, so no other member may stop before that.
         # Unlike minReadySeconds, this also holds back evictions.
         initialDelaySeconds: {{ add $cache 10 }}
@@ -96,6 +112,9 @@ spec:
         {{- include "varve.clientMounts" . | nindent 8 }}
         - {name: member-tls, mountPath: /etc/varve/member, readOnly: true}
         {{- end }}
+        {{- if $needsPassword }}
+        - {name: password, mountPath: /etc/varve/auth, readOnly: true}
+        {{- end }}
   volumes:
     {{- include "varve.dataVolumes" . | nindent 4 }}
     {{- if eq $scheme "https" }}
@@ -103,6 +122,18 @@ spec:
     - name: member-tls
       secret: {secretName: {{ include "varve.name" . }}-member-tls, defaultMode: 0440}
     {{- end }}
+    {{- if $needsPassword }}
+    - name: password
+      secret: {secretName: {{ include "varve.passwordSecret" . | quote }}, defaultMode: 0440}
+    {{- end }}
+{{- end }}
+
+{{/* Takes the root context and a pod name. Returns "true" or nothing. */}}
+{{- define "varve.isReady" -}}
+{{- $pod := lookup "v1" "Pod" (first .).Release.Namespace (last .) }}
+{{- range dig "status" "conditions" list $pod }}
+{{- if and (eq .type "Ready") (eq .status "True") (not (dig "metadata" "deletionTimestamp" "" $pod)) }}true{{ end }}
+{{- end }}
 {{- end }}
 
 {{/*
@@ -115,14 +146,9 @@ ordinal down. It ignores the disruption budget, and pods with a lower ordinal th
 {{- $installed := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
 {{- if and $installed (ne (last .) (dig "metadata" "annotations" "varve/pods-checksum" "" $installed)) }}
 {{- $down := "" }}
-{{- range until (int $.Values.members) }}
+{{- range until (include "varve.size" $ | int) }}
 {{- $member := printf "%s-%d" $name . }}
-{{- $pod := lookup "v1" "Pod" $.Release.Namespace $member }}
-{{- $ready := false }}
-{{- range dig "status" "conditions" list $pod }}
-{{- $ready = or $ready (and (eq .type "Ready") (eq .status "True")) }}
-{{- end }}
-{{- if or (not $ready) (dig "metadata" "deletionTimestamp" "" $pod) }}
+{{- if not (include "varve.isReady" (list $ $member)) }}
 {{- $down = $member }}
 {{- else if $down }}
 {{- fail (printf "cannot update the pods while %s is not ready: that would also stop %s. Follow \"Upgrades\" in docs/guide/src/helm.md." $down $member) }}

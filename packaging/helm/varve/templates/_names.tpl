@@ -20,6 +20,11 @@ labels:
   app.kubernetes.io/managed-by: {{ $.Release.Service }}
 {{- end }}
 
+{{/* The number of pods. */}}
+{{- define "varve.size" -}}
+{{ .Values.replicas | default .Values.members | int }}
+{{- end }}
+
 {{- define "varve.scheme" -}}
 {{ eq .Values.tls.source "none" | ternary "http" "https" }}
 {{- end }}

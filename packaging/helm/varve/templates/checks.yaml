@@ -1,5 +1,6 @@
 {{- /* Rejects changes that the stored cluster membership cannot follow. Renders nothing. */ -}}
-{{- $procedure := "Follow \"Restore or resize\" in docs/guide/src/helm.md." }}
+{{- $procedure := "Follow \"Restore\" in docs/guide/src/helm.md." }}
+{{- $resize := "Follow \"Resize\" in docs/guide/src/helm.md." }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,44}$" (include "varve.name" .)) }}
 {{- fail (printf "invalid name %q: use at most 45 lowercase letters, digits and hyphens, starting with a letter. Set fullnameOverride or choose another release name." (include "varve.name" .)) }}
 {{- end }}
@@ -25,11 +26,21 @@
 {{- fail (print "cannot restore into an installed cluster. " $procedure) }}
 {{- end }}
 {{- $claims = .spec.volumeClaimTemplates | default list }}
+{{- /* A member exits when it is removed, so a ready pod still counts toward the quorum. */}}
+{{- range untilStep (include "varve.size" $ | int) (int .spec.replicas) 1 }}
+{{- $member := printf "%s-%d" (include "varve.name" $) . }}
+{{- if include "varve.isReady" (list $ $member) }}
+{{- fail (printf "cannot shrink to %s while %s is a member. %s" (include "varve.size" $) $member $resize) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if and .Values.restore .Values.replicas }}
+{{- fail (print "cannot restore with replicas: set members instead. " $procedure) }}
 {{- end }}
 {{- if and .Values.restore .Release.IsUpgrade }}
 {{- fail "restore applies only to helm install. To start the members, run helm upgrade -f FILE without it." }}
 {{- end }}
-{{- range $index := until 5 }}
+{{- range $index := until 7 }}
 {{- with lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" (include "varve.name" $) $index) }}
 {{- if $.Values.restore }}
 {{- fail (printf "cannot restore while the claim %s exists. %s" .metadata.name $procedure) }}
@@ -38,10 +49,15 @@
 {{- end }}
 {{- end }}
 
+{{- /* A lookup of a list is empty only under helm template, which sees no claims. */}}
+{{- if and .Values.replicas (not $claims) (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "") }}
+{{- fail (print "replicas applies only to an existing cluster: set members to create one. " $resize) }}
+{{- end }}
+
 {{- range $claims }}
 {{- $members := dig "metadata" "annotations" "varve/members" "" . }}
 {{- if and $members (ne (int $members) (int $.Values.members)) }}
-{{- fail (printf "cannot change members from %s to %v: the size is fixed at installation. %s" $members $.Values.members $procedure) }}
+{{- fail (printf "cannot change members from %s to %v: set replicas instead. %s" $members $.Values.members $resize) }}
 {{- end }}
 {{- $scheme := dig "metadata" "annotations" "varve/peer-scheme" "" . }}
 {{- if and $scheme (ne $scheme (include "varve.scheme" $)) }}

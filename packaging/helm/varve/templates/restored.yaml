@@ -1,6 +1,6 @@
 {{- /* Claims outlive their restore Jobs. Records the restored ones, and rejects the others, which would start empty. */ -}}
 {{- if not .Values.restore }}
-{{- $procedure := "Follow \"Restore or resize\" in docs/guide/src/helm.md." }}
+{{- $procedure := "Follow \"Restore\" in docs/guide/src/helm.md." }}
 {{- $record := lookup "v1" "ConfigMap" .Release.Namespace (print (include "varve.name" .) "-restored") }}
 {{- $restored := $record.data | default dict }}
 {{- /* A recorded claim proves that the members have run. A rollback then reruns the Jobs, which fail on their data. */}}

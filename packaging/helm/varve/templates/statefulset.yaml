@@ -15,7 +15,7 @@ metadata:
     varve/pods-checksum: {{ quote $checksum }}
 spec:
   serviceName: {{ include "varve.name" . | quote }}
-  replicas: {{ .Values.members }}
+  replicas: {{ include "varve.size" . }}
   # The first pod cannot become ready without the others.
   podManagementPolicy: Parallel
   updateStrategy:
@@ -36,7 +36,7 @@ spec:
           {{- include "varve.claimAnnotations" . | nindent 10 }}
       spec:
         {{- include "varve.claimSpec" . | nindent 8 }}
-{{- if gt (int .Values.members) 1 }}
+{{- if gt (include "varve.size" . | int) 1 }}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
