@@ -62,7 +62,14 @@ impl BtreeEngine {
         self.file_len.store(len, Ordering::Relaxed);
         self.file.set_len(len).map_err(|e| {
             let error = Error::io("truncate", &self.path, e);
-            writer.failure = Some(error.clone());
+            let is_standalone = self.registry.newest().pages.generations.is_some();
+            match self.file.len() {
+                // The file is only longer than needed.
+                Ok(len) if is_standalone && error.is_shortage() => {
+                    self.file_len.store(len, Ordering::Relaxed);
+                }
+                _ => writer.failure = Some(error.clone()),
+            }
             error
         })
     }

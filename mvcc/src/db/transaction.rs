@@ -2,6 +2,7 @@
 
 use std::cell::OnceCell;
 use std::fmt;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -333,7 +334,12 @@ impl<'db> Transaction<'db> {
 
     /// Rolls back. Fails if what the transaction has read did not become durable.
     pub(super) fn abort(self) -> Result<()> {
-        drop((self.base, self.lock));
+        let has_read = self.base.into_inner().is_some();
+        // The fence takes everything that the database was opened with for durable.
+        if has_read && self.shared.shortages.is_recovering.load(Ordering::Relaxed) {
+            self.shared.finish_recovery(&*self.shared.store()?)?;
+        }
+        drop(self.lock);
         self.fence.wait()
     }
 }

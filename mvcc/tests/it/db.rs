@@ -7,6 +7,7 @@ mod any_log;
 mod cold;
 mod collections;
 mod compression;
+mod copy_on_write;
 mod crash;
 mod faults;
 mod files;
