@@ -90,6 +90,12 @@ impl History {
         self.voters().count() / 2 + 1
     }
 
+    /// Whether it has committed a write that it was not restored with.
+    pub(crate) fn has_own_writes(&self) -> bool {
+        let mut writes = self.committed.keys();
+        writes.any(|write| !self.restored.contains(write))
+    }
+
     pub(crate) fn add_member(&mut self, address: Address, role: Role) {
         self.members.insert(address, role);
         self.contacts.insert(address);

@@ -46,6 +46,8 @@ impl World {
             && starts % VERIFY_EVERY == 1
             && member.contents.is_intact()
             && !was_harmed
+            // A forced start begins a new history, which does not record the harm that the files have suffered.
+            && !member.config.force
             && !member.is_retired
             && !member.disk.has_fault()
             && member.last_exit.is_none()

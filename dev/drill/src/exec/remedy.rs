@@ -314,6 +314,10 @@ impl World {
             at_least,
             horizon: u32::MAX,
         };
+        // A history that never served has archived nothing, so the timeline in the advice is an earlier one's.
+        let mut words = advice.commands.iter().flatten();
+        let is_foreign = words.any(|word| word == "--timeline")
+            && !self.history(extent.history).has_own_writes();
         let history = self
             .clients
             .model
@@ -321,7 +325,7 @@ impl World {
             .restore(&extent, &token, &[address]);
         let member = self.member(name);
         // Nothing is promised about data that is recovered from a corrupt database, or from a timeline that was guessed.
-        let is_unknown = member.contents.harm.database || advice.timeline.is_some();
+        let is_unknown = member.contents.harm.database || advice.timeline.is_some() || is_foreign;
         member.contents = Contents::empty(history, address);
         (member.config.joins, member.config.force, member.forcing) = (false, false, None);
         self.history(history).diverged |= is_unknown;
