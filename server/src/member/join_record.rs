@@ -1,6 +1,4 @@
 //! The file `member/join`, in which `--join` records its progress (`docs/formats/repair.md`).
-use std::path::PathBuf;
-
 use serde::{Deserialize, Serialize};
 use varve_raftnode::membership::to_json;
 use varve_state::StartError;
@@ -18,13 +16,9 @@ pub(crate) struct JoinRecord {
     pub(crate) peers: String,
 }
 
-fn path(dir: &DataDir) -> PathBuf {
-    dir.member().join("join")
-}
-
 impl JoinRecord {
     pub(crate) fn read(fs: &DynFs, dir: &DataDir) -> Result<Option<Self>, StartError> {
-        let path = path(dir);
+        let path = dir.join_record();
         let read = || -> std::io::Result<Option<Self>> {
             if !fs.exists(&path)? {
                 return Ok(None);
@@ -35,13 +29,13 @@ impl JoinRecord {
     }
 
     pub(crate) fn write(&self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let path = path(dir);
+        let path = dir.join_record();
         dir.prepare(fs)?;
         durable::write_file(&**fs, &path, to_json(self).as_bytes(), 0o600).map_err(unusable(&path))
     }
 
     pub(crate) fn remove(fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let path = path(dir);
+        let path = dir.join_record();
         fs.remove_file(&path)
             .and_then(|()| fs.sync_dir(&dir.member()))
             .map_err(unusable(&path))

@@ -32,17 +32,19 @@ pub const REPAIR_JOURNAL: &str = "repair";
 /// Files that a repair moved aside.
 pub const QUARANTINE: &str = "corrupt";
 const IDENTITY: &str = "identity";
+const JOIN: &str = "join";
 const JOINED_VERSION: &str = "joined-version";
 const LOG_CHECK: &str = "log-check";
 pub const PROMOTION_RECEIPT: &str = "promotion";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
-pub const MEMBER_ENTRIES: [&str; 11] = [
+pub const MEMBER_ENTRIES: [&str; 12] = [
     WAL,
     SNAP,
     REPAIR_JOURNAL,
     QUARANTINE,
     IDENTITY,
+    JOIN,
     JOINED_VERSION,
     LOG_CHECK,
     PROMOTION_RECEIPT,
@@ -138,6 +140,11 @@ impl DataDir {
     /// The cluster ID and the member ID of a member with a separate WAL.
     pub fn identity(&self) -> PathBuf {
         self.member().join(IDENTITY)
+    }
+
+    /// Records the progress of `--join`.
+    pub fn join_record(&self) -> PathBuf {
+        self.member().join(JOIN)
     }
 
     /// Holds the version of the cluster that the member joined.
