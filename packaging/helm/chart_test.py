@@ -91,7 +91,7 @@ class Manifests(Release):
         return {f"{item['kind']}/{item['metadata']['name']}": item["metadata"]["uid"] for item in items}
 
     def set_pods(self, *states: str) -> None:
-        """Stands in for the controllers and the kubelet. Each member is ready, down, terminating or missing."""
+        """Stands in for the controllers and the kubelet. Each member is ready, started, down, terminating or missing."""
         base = f"/api/v1/namespaces/{self.namespace}"
         if not self.api.get(self.namespace, "serviceaccounts")["items"]:
             self.api.request("POST", f"{base}/serviceaccounts", {"metadata": {"name": "default"}})
@@ -102,8 +102,10 @@ class Manifests(Release):
         for index, state in enumerate(states):
             if state != "missing":
                 self.api.request("POST", f"{base}/pods", {"metadata": {"name": f"db-{index}"}, "spec": spec})
-                condition = {"type": "Ready", "status": str(state != "down")}
-                self.api.request("PATCH", f"{base}/pods/db-{index}/status", {"status": {"conditions": [condition]}})
+                condition = {"type": "Ready", "status": str(state not in ("started", "down"))}
+                container = {"name": "varve", "started": state != "down"}
+                status = {"conditions": [condition], "containerStatuses": [container]}
+                self.api.request("PATCH", f"{base}/pods/db-{index}/status", {"status": status})
             if state == "terminating":
                 self.api.request("DELETE", f"{base}/pods/db-{index}")
 
@@ -286,6 +288,11 @@ class Manifests(Release):
         self.assertIn("--join=", json.dumps(template))
         self.deploy(replicas=5)
         self.assertEqual(self.stateful_set()["spec"]["template"], template)
+        # A pod votes long before its readiness probe begins.
+        self.set_pods("ready", "ready", "ready", "started", "started")
+        self.rejects("shrink to 3 while db-3 is a member", replicas=3)
+        self.set_pods(*["down"] * 5)
+        self.rejects("none of the remaining pods is ready", replicas=1)
         self.set_pods("ready", "ready", "ready", "ready", "down")
         self.rejects("shrink to 3 while db-3 is a member", replicas=3)
         self.rejects("shrink to 3 while db-3 is a member", replicas=None)

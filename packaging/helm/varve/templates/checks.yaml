@@ -26,13 +26,6 @@
 {{- fail (print "cannot restore into an installed cluster. " $procedure) }}
 {{- end }}
 {{- $claims = .spec.volumeClaimTemplates | default list }}
-{{- /* A member exits when it is removed, so a ready pod still counts toward the quorum. */}}
-{{- range untilStep (include "varve.size" $ | int) (int .spec.replicas) 1 }}
-{{- $member := printf "%s-%d" (include "varve.name" $) . }}
-{{- if include "varve.isReady" (list $ $member) }}
-{{- fail (printf "cannot shrink to %s while %s is a member. %s" (include "varve.size" $) $member $resize) }}
-{{- end }}
-{{- end }}
 {{- end }}
 {{- if and .Values.restore .Values.replicas }}
 {{- fail (print "cannot restore with replicas: set members instead. " $procedure) }}
@@ -62,5 +55,30 @@
 {{- $scheme := dig "metadata" "annotations" "varve/peer-scheme" "" . }}
 {{- if and $scheme (ne $scheme (include "varve.scheme" $)) }}
 {{- fail (printf "cannot turn TLS on or off: the stored peer URLs use %s. %s" $scheme $procedure) }}
+{{- end }}
+{{- end }}
+
+{{- /* The chart cannot read the member list. Instead, a quorum must exist while the pods to drop are down. */}}
+{{- $size := include "varve.size" . | int }}
+{{- $installed := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "varve.name" .) | dig "spec" "replicas" 0 | int }}
+{{- if lt $size $installed }}
+{{- $hasQuorum := false }}
+{{- range $index := until $installed }}
+{{- $member := printf "%s-%d" (include "varve.name" $) $index }}
+{{- $isUp := include "varve.isReady" (list $ $member) }}
+{{- if lt $index $size }}
+{{- $hasQuorum = or $hasQuorum $isUp }}
+{{- else }}
+{{- /* A member passes its startup probe long before it is ready, and exits when it is removed. */}}
+{{- range lookup "v1" "Pod" $.Release.Namespace $member | dig "status" "containerStatuses" list }}
+{{- $isUp = or $isUp (and (eq .name "varve") .started) }}
+{{- end }}
+{{- if $isUp }}
+{{- fail (printf "cannot shrink to %d while %s is a member. %s" $size $member $resize) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- if not $hasQuorum }}
+{{- fail (printf "cannot shrink to %d while none of the remaining pods is ready. %s" $size $resize) }}
 {{- end }}
 {{- end }}
