@@ -26,6 +26,10 @@ pub(super) fn read(flags: &Flags, has_discovery: bool) -> Result<Option<JoinConf
     if has_discovery || super::http_proxy::read(flags).mode != ProxyMode::Off {
         return invalid("--join cannot be used with discovery or --proxy");
     }
+    // They would be ignored, and logged with the URL.
+    if (urls.iter()).any(|url| !url.is_unix() && url.address().contains('@')) {
+        return invalid("a URL in --join cannot have a user or password; use --join-password-file");
+    }
     let path = |flag: &Option<String>| {
         let given = flag.as_deref().filter(|path| !path.is_empty());
         given.map(PathBuf::from)

@@ -8,7 +8,7 @@ mod step;
 use std::borrow::Cow;
 use std::time::Duration;
 
-use varve_raftnode::membership::Cluster;
+use varve_raftnode::membership::{Cluster, Member};
 use varve_rpc::RpcError;
 use varve_state::StartError;
 
@@ -107,7 +107,13 @@ impl Enrollment {
             record: JoinRecord::read(&repair.fs, &repair.dir)?,
             rejoined_cluster: repair.journal()?.cluster_id,
         };
-        let mut roster = network.block_on(Roster::fetch(config, api))?;
+        let (mut roster, unconfirmed) = match network.block_on(Roster::fetch(config, api)) {
+            Ok(roster) => (roster, None),
+            Err(setback) => match network.block_on(Roster::recall(config, api, &network.client)) {
+                Some(roster) => (roster, Some(setback)),
+                None => return Err(setback),
+            },
+        };
         let members: Vec<_> = roster.cluster.members().cloned().collect();
         let listed = network.block_on(listed_as(&members, &own_urls));
         let own_id = listed.as_ref().map(|own| own.id);
@@ -117,7 +123,11 @@ impl Enrollment {
             promotes: !config.serve_as_learner,
             peers: roster.peers(own_id),
         };
-        let id = match next_step(config, &roster.cluster, listed.as_ref(), &traces) {
+        let step = next_step(config, &roster.cluster, listed.as_ref(), &traces);
+        if let Some(setback) = unconfirmed.filter(|_| needs_confirmation(&step, &roster)) {
+            return Err(setback);
+        }
+        let id = match step {
             Step::Stop(what, advice) => return Err(Setback::stop(&what, advice)),
             Step::Wait(reason) => return Err(Setback::Wait(reason)),
             Step::Rejoin => {
@@ -138,10 +148,11 @@ impl Enrollment {
                 // Each member checks its own connections before it accepts the change.
                 self.rounds += 1;
                 let url = roster.urls[self.rounds % roster.urls.len()].clone();
-                match network.block_on(roster.add_learner(api, &url, own_urls)) {
+                match network.block_on(roster.add_learner(api, &url, own_urls.clone())) {
                     Ok(id) => id,
                     Err(error) => {
-                        if is_not_added(&error, &traces) {
+                        if network.block_on(is_not_added((config, api), &own_urls, &error, &traces))
+                        {
                             JoinRecord::remove(&repair.fs, &repair.dir)?;
                         }
                         return Err(Setback::of_call(&url, &error));
@@ -169,13 +180,39 @@ impl Enrollment {
     }
 }
 
+/// Whether the step would be unsafe with an outdated member list. The others must not need a quorum, which they can restore.
+fn needs_confirmation(step: &Step, roster: &Roster) -> bool {
+    match step {
+        // The recovery collects its own evidence.
+        Step::Rejoin => false,
+        // One of two voters cannot have run without the other. Only a member that has caught up serves clients.
+        Step::Start { id, .. } => {
+            let voters: Vec<_> = roster.cluster.voters().map(|voter| voter.id).collect();
+            roster.urls.is_empty() || voters.len() != 2 || !voters.contains(id)
+        }
+        Step::Add | Step::Wait(_) | Step::Stop(..) => true,
+    }
+}
+
 /// Whether a failed request proves that a learner at this member's URLs is not of its own making.
-fn is_not_added(error: &CallError, traces: &Traces) -> bool {
+async fn is_not_added(
+    (config, api): (&Config, &dyn ClusterApi),
+    own_urls: &[String],
+    error: &CallError,
+    traces: &Traces,
+) -> bool {
+    let is = |refusal: RpcError| error.to_string() == refusal.text();
     match error {
         CallError::Denied(_) => true,
-        CallError::Failed(cause) => {
-            cause == RpcError::PeerUrlExist.text() && traces.record.is_none()
+        // The outcome of an earlier request is unknown.
+        CallError::Failed(_) if traces.record.is_some() => false,
+        // After a leader change, these can also refer to the repetition of a proposal that has succeeded.
+        CallError::Failed(_) if is(RpcError::Unhealthy) || is(RpcError::TooManyLearners) => {
+            let is_own = |member: &Member| member.peer_urls.iter().any(|u| own_urls.contains(u));
+            let roster = Roster::fetch(config, api).await;
+            roster.is_ok_and(|roster| !roster.cluster.members().any(is_own))
         }
+        CallError::Failed(_) => is(RpcError::PeerUrlExist),
     }
 }
 

@@ -9,6 +9,8 @@ use varve_rpc::Method;
 use varve_state::StartError;
 
 use crate::config::{Config, InitialCluster, Url};
+use crate::member::remote;
+use crate::peers::client::PeerClient;
 use crate::peers::cluster_api::{CallError, ClusterApi};
 use crate::start::advice;
 
@@ -42,7 +44,7 @@ impl Setback {
 
 pub(crate) struct Roster {
     pub(crate) cluster: Cluster,
-    /// The URLs that have responded. There is at least one.
+    /// The client URLs that have responded. After [`Self::fetch`], there is at least one.
     pub(super) urls: Vec<String>,
 }
 
@@ -71,8 +73,37 @@ fn cluster(id: u64, members: Vec<etcdserverpb::Member>) -> Cluster {
 }
 
 impl Roster {
-    /// Asks every URL. Those that respond must agree.
+    /// The current list, which needs a quorum.
     pub(crate) async fn fetch(config: &Config, api: &dyn ClusterApi) -> Result<Self, Setback> {
+        Self::ask(config, api, true).await
+    }
+
+    /// A list that may be outdated, but needs no quorum. From a peer in `--initial-cluster`, it needs no credentials either.
+    pub(super) async fn recall(
+        config: &Config,
+        api: &dyn ClusterApi,
+        client: &PeerClient,
+    ) -> Option<Self> {
+        if let Ok(roster) = Self::ask(config, api, false).await {
+            return Some(roster);
+        }
+        let described = config.initial_cluster.members("").ok();
+        let described = described.filter(|_| config.auto_rejoin)?;
+        let others = described.iter().filter(|member| member.name != config.name);
+        let urls = others.flat_map(|member| &member.peer_urls);
+        let ask =
+            urls.map(|url| remote::fetch_cluster(client, url, config.request_timeout(), false));
+        let cluster = remote::first(ask).await?;
+        let urls = Vec::new();
+        Some(Self { cluster, urls })
+    }
+
+    /// Asks every URL. Those that respond must agree.
+    async fn ask(
+        config: &Config,
+        api: &dyn ClusterApi,
+        linearizable: bool,
+    ) -> Result<Self, Setback> {
         let urls = config.join.iter().flat_map(|join| &join.urls);
         // All members can have the same list.
         let urls = urls.filter(|url| !config.advertise_client_urls.contains(url));
@@ -83,7 +114,7 @@ impl Roster {
                 advice::JOIN_URLS,
             ));
         }
-        let request = MemberListRequest { linearizable: true };
+        let request = MemberListRequest { linearizable };
         let ask = |url| call::<MemberListResponse>(api, url, Method::MemberList, request);
         let responses = join_all(urls.iter().map(String::as_str).map(ask)).await;
         let (mut lists, mut failures, mut denial) = (Vec::new(), Vec::new(), None);

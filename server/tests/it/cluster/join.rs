@@ -105,13 +105,20 @@ fn members_join_etcd_34() {
     grow(etcd_34().unwrap());
 }
 
-fn needs_the_root_password(founder: Program) {
+fn needs_the_root_password(founder: Program) -> Group {
     let mut group = cluster(vec![founder], &["--bcrypt-cost=4"]);
     group.ctl(&[0], &["user", "add", "root:secret"]);
     group.ctl(&[0], &["auth", "enable"]);
     group.ctl_flags.push("--user=root:secret".to_owned());
     let (seat, file) = (joiner(&mut group, &[0]), group.dir.path().join("password"));
     assert_fails(&mut group, seat, "user name is empty");
+    let url = group.seats[0]
+        .client_url()
+        .replace("://", "://root:secret@");
+    group.seats[seat].flags.push(format!("--join={url}"));
+    assert_fails(&mut group, seat, "cannot have a user or password");
+    assert!(!group.seats[seat].output().contains("secret"));
+    group.seats[seat].flags.pop();
     let flag = format!("--join-password-file={}", file.display());
     group.seats[seat].flags.push(flag);
     assert_fails(&mut group, seat, "failed to read");
@@ -127,11 +134,17 @@ fn needs_the_root_password(founder: Program) {
     group.seats[seat].kill();
     start(&mut group, seat);
     assert_serves(&group, seat);
+    group
 }
 
 #[test]
 fn joining_needs_the_root_password() {
-    needs_the_root_password(binary());
+    let mut group = needs_the_root_password(binary());
+    // A rejoin needs none.
+    wipe(&mut group, 1);
+    group.seats[1].flags.push("--auto-rejoin".to_owned());
+    group.start(1, &[0, 1], "new");
+    assert_serves(&group, 1);
 }
 
 #[test]
@@ -177,4 +190,42 @@ fn a_member_is_not_added_without_one_running_cluster() {
     group.wait_healthy(other);
     assert_fails(&mut group, confused, "belong to different clusters");
     assert_eq!(roles(&group), (1, 0));
+}
+
+#[test]
+fn a_member_that_the_quorum_needs_does_not_wait_for_one() {
+    let mut group = cluster(vec![binary()], &[]);
+    let seat = joiner(&mut group, &[0]);
+    let url = format!("--peer-urls={}", group.seats[seat].peer_url());
+    group.ctl(&[0], &["member", "add", "m1", &url]);
+    start(&mut group, seat);
+    assert_serves(&group, seat);
+
+    wipe(&mut group, seat);
+    group.seats[seat].flags.push("--auto-rejoin".to_owned());
+    start(&mut group, seat);
+    assert_serves(&group, seat);
+}
+
+#[test]
+fn a_refused_member_does_not_promote_an_operators_learner() {
+    let mut group = cluster(vec![binary()], &[]);
+    let seat = joiner(&mut group, &[0]);
+    group.seats[seat].flags.push("--max-learners=2".to_owned());
+    let absent = group.add_seat(binary());
+    let add = |group: &Group, seat: usize| {
+        let url = format!("--peer-urls={}", group.seats[seat].peer_url());
+        group.ctl(&[0], &["member", "add", "m", "--learner", &url])
+    };
+    let added = add(&group, absent);
+    start(&mut group, seat);
+    wait_logged(&group, seat, "too many learner members");
+    group.seats[seat].stop();
+    let id = added.split_whitespace().nth(1).unwrap();
+    group.ctl(&[0], &["member", "remove", id]);
+
+    add(&group, seat);
+    start(&mut group, seat);
+    wait_logged(&group, seat, "added as a learner on purpose");
+    assert_eq!(roles(&group), (1, 1));
 }
