@@ -6,10 +6,13 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::runtime::Runtime;
+use varve_client::{Config, Method};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget};
 use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{Compare, RangeRequest};
+use varve_proto::prost::Message as _;
 use varve_testkit::Signal;
 
 use super::group::{Group, Seat, varve, wait_for};
@@ -69,21 +72,21 @@ enum Load {
 }
 
 impl Load {
-    /// Sends one request. It may fail, because the member is overloaded.
-    async fn send(self, client: &mut Client) {
+    /// The method and the encoded request.
+    fn request(self) -> (&'static str, Vec<u8>) {
+        const PUT: &str = "/etcdserverpb.KV/Put";
+        const RANGE: &str = "/etcdserverpb.KV/Range";
+        const TXN: &str = "/etcdserverpb.KV/Txn";
         let mut range = RangeRequest {
             limit: 5_000,
             ..everything()
         };
         match self {
-            Self::Trickle => {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-                drop(client.kv.put(put("small", "")).await);
-            }
-            Self::LargePut => drop(client.kv.put(put("large", &"v".repeat(100_000))).await),
+            Self::Trickle => (PUT, put("small", "").encode_to_vec()),
+            Self::LargePut => (PUT, put("large", &"v".repeat(100_000)).encode_to_vec()),
             Self::Batch => {
                 let puts = (0..100).map(|n| op_put(put(&format!("batch{n}"), "v")));
-                drop(client.kv.txn(txn(puts)).await);
+                (TXN, txn(puts).encode_to_vec())
             }
             Self::CompareValues => {
                 let mut request = txn([op_put(put("compared", ""))]);
@@ -94,28 +97,35 @@ impl Load {
                     range_end: "l".into(),
                     ..Compare::default()
                 });
-                drop(client.kv.txn(request).await);
+                (TXN, request.encode_to_vec())
             }
-            Self::List => drop(client.kv.range(range).await),
+            Self::List => (RANGE, range.encode_to_vec()),
             Self::Sort => {
                 range.limit = 1;
                 range.sort_target = SortTarget::Value.into();
                 range.sort_order = SortOrder::Descend.into();
-                drop(client.kv.range(range).await);
+                (RANGE, range.encode_to_vec())
             }
         }
     }
 
-    /// Keeps requests in flight until the result is dropped.
+    /// Keeps requests in flight until the result is dropped. They may fail, because the member is overloaded.
+    ///
+    /// Nothing is encoded or decoded per request. On a busy machine, such a client would be slower than the member.
     fn start(self, seat: &Seat, in_flight: usize) -> Runtime {
         let runtime = Runtime::new().unwrap();
-        let client = runtime.block_on(Client::connect_to(seat.client_url()));
+        let client = varve_client::Client::new(&Config::new([seat.client_url()])).unwrap();
+        let (path, request) = self.request();
+        let request = Bytes::from(request);
         for _ in 0..in_flight {
-            let mut client = client.clone();
+            let (client, request) = (client.clone(), request.clone());
             runtime.spawn(async move {
                 loop {
-                    self.send(&mut client).await;
-                    // While the runtime shuts down, a request fails without yielding, which would block the shutdown.
+                    if matches!(self, Self::Trickle) {
+                        tokio::time::sleep(Duration::from_millis(20)).await;
+                    }
+                    drop(client.call(Method::once(path), &request).await);
+                    // While the runtime shuts down, a request can fail without yielding, which would block the shutdown.
                     tokio::task::yield_now().await;
                 }
             });
