@@ -17,7 +17,7 @@ use crate::schema;
 impl Db {
     /// Copies the database at `path`, which no writer may have open, into the empty engine `to`. Its files do not change.
     ///
-    /// A server ignores the deadline in a lease's ID, and starts the lease's TTL anew. The copy therefore lacks the
+    /// A server ignores the deadline in a lease's ID, and restarts the lease's TTL. The copy therefore lacks the
     /// overdue keys, and each lease's TTL is its remaining time.
     #[doc(hidden)]
     pub fn copy_for_server(path: &Path, to: &Arc<dyn Engine>) -> Result<()> {
