@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite};
 use tokio::sync::oneshot;
-use tokio::time::Instant;
+use tokio::time::{Instant, Sleep, sleep};
 use varve_rpc::KeepaliveTimer;
 use varve_wire::{Connection, Due, Event, Head, Keepalive, Options, Reason, StreamId};
 
@@ -34,6 +34,8 @@ const READ_BYTES: usize = 4 << 10;
 const LONG_READ_BYTES: usize = 64 << 10;
 /// Slices in one write.
 const SLICES: usize = 64;
+/// How long a connection is still read after a write has failed.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A call that has a stream.
 #[derive(Debug)]
@@ -56,6 +58,8 @@ pub(super) struct Task<S> {
     written: u64,
     /// Whether the stream has kept some of them: one with TLS takes more than its socket.
     keeps_some: bool,
+    /// The error of a failed write, and the deadline for reading the remaining input.
+    write_failure: Option<(String, Pin<Box<Sleep>>)>,
     /// By the places of their streams.
     open: Vec<Option<Open>>,
     /// Calls for which the server takes no stream yet.
@@ -92,6 +96,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
             read_bytes: READ_BYTES,
             written: 0,
             keeps_some: false,
+            write_failure: None,
             open: Vec::new(),
             waiting: VecDeque::new(),
             calls: Vec::new(),
@@ -117,11 +122,16 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
                 self.listen()?;
             }
             // What is written makes room for more answers.
-            if !self.write(cx)? {
+            if !self.write(cx) {
                 break;
             }
         }
         self.check_alive(cx)?;
+        if let Some((error, deadline)) = &mut self.write_failure
+            && deadline.as_mut().poll(cx).is_ready()
+        {
+            return Err(io::Error::other(error.clone()));
+        }
         let is_idle = self.wire.streams() == 0 && self.waiting.is_empty();
         let is_over = is_idle && (is_abandoned || self.wire.is_finished());
         Ok(if is_over {
@@ -256,7 +266,22 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
     }
 
     /// Writes as much as the socket takes. Returns whether that was anything.
-    fn write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
+    ///
+    /// A failure only stops new calls. The server may have sent responses, a GOAWAY or a TLS alert before it closed
+    /// the connection, and those say more than a broken pipe.
+    fn write(&mut self, cx: &mut Context<'_>) -> bool {
+        if self.write_failure.is_some() {
+            return false;
+        }
+        self.try_write(cx).unwrap_or_else(|error| {
+            let status = Status::unavailable(format!("error writing to server: {error}"));
+            self.inbox.close(status);
+            self.write_failure = Some((error.to_string(), Box::pin(sleep(DRAIN_TIMEOUT))));
+            false
+        })
+    }
+
+    fn try_write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {
         let mut has_written = false;
         while self.wire.has_output() {
             let mut slices = [IoSlice::new(&[]); SLICES];
@@ -294,7 +319,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
                 return Err(io::Error::new(io::ErrorKind::TimedOut, why));
             }
             self.wire.ping();
-            self.write(cx)?;
+            self.write(cx);
         }
         Ok(())
     }

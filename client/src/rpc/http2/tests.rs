@@ -194,7 +194,40 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Breaking<S> {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
+async fn input_is_still_read_after_a_failed_write() {
+    let (near, far) = duplex(1 << 20);
+    let (reader, socket) = tokio::io::split(near);
+    let writes_left = Arc::new(AtomicUsize::new(usize::MAX));
+    let writer = Breaking {
+        socket,
+        writes_left: Arc::clone(&writes_left),
+    };
+    let mut server = Server {
+        io: far,
+        wire: varve_wire::Connection::new(Options::default()),
+        input: BytesMut::new(),
+    };
+    server.write().await;
+    let near = tokio::io::join(reader, writer);
+    let connection = Connection::start(near, None).await.unwrap();
+    let mut answered = call(&connection, b"x").unwrap();
+    let (stream, _) = server.request().await;
+
+    writes_left.store(0, Ordering::Relaxed);
+    let mut unanswered = call(&connection, b"x").unwrap();
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    assert!(call(&connection, b"x").unwrap_err().unsent);
+    server.answer(stream, b"1");
+    server.write().await;
+    assert_eq!(only_answer(&mut answered).await.unwrap(), &b"1"[..]);
+    // The server never closes its side, so only the deadline ends this call.
+    let failure = unanswered.next().await.unwrap_err();
+    assert!(failure.status.message.contains("connection reset"));
+    assert!(!failure.unsent);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_request_that_left_during_a_failed_tls_write_is_not_unsent() {
     let dir = tempfile::tempdir().unwrap();
     let files = self_signed(dir.path(), &["localhost".to_owned()], 1).unwrap();
