@@ -1,14 +1,17 @@
 #!/usr/bin/env python3
 """Prints a CycloneDX 1.5 SBOM for a release tarball: packaging/sbom.py ARCHITECTURE C_COMPILER TARBALL
 
-It lists the crates that are linked into the binaries, Rust's standard library and glibc. The output is reproducible.
+It lists the crates that are linked into the binaries, Rust's standard library and glibc. Its timestamp is
+SOURCE_DATE_EPOCH if that is set, which makes the output reproducible.
 """
 
 import hashlib
 import json
+import os
 import re
 import subprocess
 import sys
+import time
 import tomllib
 import uuid
 from pathlib import Path
@@ -60,6 +63,11 @@ def runtime_libraries(compiler: str) -> list[Component]:
     ]
 
 
+def timestamp() -> str:
+    seconds = os.environ.get("SOURCE_DATE_EPOCH")
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(int(seconds) if seconds else None))
+
+
 def sbom(architecture: str, compiler: str, tarball: str) -> dict[str, Any]:
     package = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]
     digest = hashlib.sha256(Path(tarball).read_bytes()).hexdigest()
@@ -73,12 +81,13 @@ def sbom(architecture: str, compiler: str, tarball: str) -> dict[str, Any]:
         edges.setdefault(ref, set())
         edges[ancestors[depth]].add(ref)
         ancestors[depth + 1 :] = [ref]
+    created = timestamp()
     return {
         "bomFormat": "CycloneDX",
         "specVersion": "1.5",
-        "serialNumber": uuid.uuid5(uuid.NAMESPACE_URL, f"{product['purl']}?checksum=sha256:{digest}").urn,
+        "serialNumber": uuid.uuid5(uuid.NAMESPACE_URL, f"{product['purl']}?checksum=sha256:{digest}#{created}").urn,
         "version": 1,
-        "metadata": {"component": product},
+        "metadata": {"timestamp": created, "component": product},
         "components": [components[ref] for ref in sorted(components)],
         "dependencies": [{"ref": ref, "dependsOn": sorted(edges[ref])} for ref in sorted(edges)],
     }

@@ -12,16 +12,19 @@ import shutil
 import signal
 import subprocess
 import sys
+import tarfile
 import tempfile
 import time
 import tomllib
 import unittest
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
+from datetime import datetime
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
 GUIDE = ROOT / "docs/guide/src"
+SOURCE_DATE_EPOCH = 1_700_000_000
 # kubeadm rejects loopback addresses. This one is assigned inside the private network namespace.
 NODE_ADDRESS = "192.0.2.1"
 KUBEADM_CONFIG = f"""\
@@ -53,6 +56,12 @@ def find(pattern: str, text: str) -> str:
     match = re.search(pattern, text, re.MULTILINE)
     assert match, f"no match for {pattern} in:\n{text}"
     return match[1]
+
+
+def failure(*command: str | Path, **env: str) -> str:
+    result = subprocess.run(command, text=True, env={**os.environ, **env}, capture_output=True, check=False)
+    assert result.returncode != 0, f"{command} succeeded"
+    return result.stderr
 
 
 class Container:
@@ -111,7 +120,8 @@ class Packages(unittest.TestCase):
             run("strip", "-o", work / "bin" / binary["name"], Path(sys.argv[1], binary["name"]))
         options = find(r"^RUN packaging/release (.*)", (ROOT / "packaging/Dockerfile").read_text()).split()
         options = [f"{work}{option}" if option.startswith("/") else option for option in options]
-        run(ROOT / "packaging/release", "--binaries", work / "bin", *options, CARGO_TARGET_DIR=str(work))
+        env = {"CARGO_TARGET_DIR": str(work), "SOURCE_DATE_EPOCH": str(SOURCE_DATE_EPOCH)}
+        run(ROOT / "packaging/release", "--binaries", work / "bin", *options, **env)
 
     def test_default_image_serves_as_non_root(self) -> None:
         last_stage = re.findall(r"^FROM .* AS (\w+)", (ROOT / "packaging/Dockerfile").read_text(), re.MULTILINE)[-1]
@@ -193,6 +203,79 @@ class Packages(unittest.TestCase):
         self.assertIn(named["rustls"]["bom-ref"], edges[named["varve-tls"]["bom-ref"]])
         reached = {ref for refs in edges.values() for ref in refs}
         self.assertEqual(reached, {component["bom-ref"] for component in sbom["components"]})
+
+    def test_times_follow_source_date_epoch_or_the_clock(self) -> None:
+        [path], [tarball] = self.work.glob("packages/*.cdx.json"), self.work.glob("packages/*.tar.gz")
+        self.assertEqual(json.loads(path.read_text())["metadata"]["timestamp"], "2023-11-14T22:13:20Z")
+        with tarfile.open(tarball) as archive:
+            self.assertEqual({member.mtime for member in archive}, {SOURCE_DATE_EPOCH})
+
+        before = int(time.time())
+        sbom = run(ROOT / "packaging/sbom.py", os.uname().machine, "cc", tarball, SOURCE_DATE_EPOCH="", TZ="EAST-9")
+        created = datetime.fromisoformat(json.loads(sbom)["metadata"]["timestamp"]).timestamp()
+        self.assertTrue(before <= created <= time.time())
+
+        env = {"CARGO_TARGET_DIR": str(self.work / "unused"), "SOURCE_DATE_EPOCH": "yesterday"}
+        error = failure(ROOT / "packaging/release", "--binaries", self.work / "bin", **env)
+        self.assertIn("SOURCE_DATE_EPOCH must be a number", error)
+
+    def test_every_package_has_the_license_of_every_library(self) -> None:
+        [path], [tarball] = self.work.glob("packages/*.cdx.json"), self.work.glob("packages/*.tar.gz")
+        expected = {
+            library["name"] + (f"-{library['version']}.txt" if "pkg:cargo" in library["purl"] else ".txt")
+            for library in json.loads(path.read_text())["components"]
+            if not library["name"].startswith("varve-")
+        }
+        run("tar", "-C", self.work, "--strip-components=1", "-xf", tarball, "--wildcards", "*/share/doc")
+
+        # cargo-deb is not installed, so this follows its list of assets.
+        assets = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]
+        for source, destination, _ in assets:
+            if destination.startswith("usr/share/doc/varve/"):
+                base = self.work if source.startswith("../target/") else ROOT
+                files = base.glob(source.removeprefix("../").removeprefix("target/"))
+                run("install", "-D", "-t", self.work / "deb" / destination, *files)
+
+        for prefix in (".", "deb/usr", "image/usr", "etcd-image/usr"):
+            with self.subTest(prefix):
+                docs = self.work / prefix / "share/doc/varve"
+                self.assertEqual((docs / "NOTICE").read_text(), (ROOT / "NOTICE").read_text())
+                texts = {file.name: file.read_text(errors="replace") for file in docs.glob("licenses/*")}
+                bundle = {"ca-certificates.txt"} if "image" in prefix else set()
+                self.assertEqual(texts.keys(), expected | bundle | {"rust-std.html"})
+                # Every license has a disclaimer of warranty.
+                disclaimer = re.compile(r"as[\s-]+is|without\s+warranty", re.IGNORECASE)
+                self.assertEqual([name for name, text in texts.items() if not disclaimer.search(text)], [])
+                self.assertIn("GNU LESSER GENERAL PUBLIC LICENSE", texts["glibc.txt"])
+                self.assertIn("= zstd/LICENSE =", texts[next(name for name in texts if name.startswith("zstd-sys-"))])
+
+    def test_a_library_without_a_license_text_stops_the_release(self) -> None:
+        root = Path(tempfile.mkdtemp(dir=self.work))
+        run("install", "-D", "-t", root / "packaging", ROOT / "packaging/licenses.py", ROOT / "packaging/sbom.py")
+        shutil.copy(ROOT / "rust-toolchain.toml", root)
+        (root / "Cargo.toml").write_text('[workspace]\nmembers = ["varve-server", "varve-tools"]\nexclude = ["dep"]')
+
+        def write_crate(name: str, manifest: str) -> None:
+            run("install", "-D", "/dev/null", root / name / "src/lib.rs")
+            (root / name / "Cargo.toml").write_text(f'[package]\nname = "{name}"\nversion = "1.0.0"\n{manifest}')
+
+        write_crate("varve-server", '[dependencies]\ndep = { path = "../dep" }')
+        write_crate("varve-tools", "")
+        write_crate("dep", "")
+        run("cargo", "generate-lockfile", "--quiet", "--offline", "--manifest-path", root / "Cargo.toml")
+        # Neither a stub nor the license of bundled code is the crate's license.
+        (root / "dep/LICENSE").write_text("../LICENSE")
+        run("install", "-D", ROOT / "LICENSE", root / "dep/vendor/LICENSE")
+        command: list[str | Path] = [root / "packaging/licenses.py", root / "licenses", os.uname().machine]
+        for manifest in ("", 'license = "MIT AND Beerware"'):
+            write_crate("dep", manifest)
+            self.assertIn("error: failed to find the license text of dep 1.0.0", failure(*command))
+
+        write_crate("dep", 'license = "Beerware OR MIT"\nauthors = ["Some Author"]')
+        self.assertIn("license text of glibc", failure(*command, VARVE_GLIBC_LICENSES=str(root / "missing")))
+        run(*command)
+        text = (root / "licenses/dep-1.0.0.txt").read_text()
+        self.assertRegex(text, r"(?s)Some Author.*Permission is hereby granted.*vendor/LICENSE")
 
     def test_debian_configuration_is_not_world_readable(self) -> None:
         assets = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]
