@@ -2,7 +2,6 @@
 //!
 //! Runs on the main thread, before and after everything else. The order of opening is etcd's:
 //! listeners, data directory, database (locked), log, then replay, then service.
-mod advice;
 pub(crate) mod archiving;
 pub(crate) mod assemble;
 pub(crate) mod bootstrap;
@@ -33,6 +32,7 @@ use varve_mvcc::Store;
 use varve_raftnode::{Node, PeerTimings, Peers};
 use varve_rpc::RpcError;
 use varve_state::database::CustomEngine;
+use varve_state::directory::advice;
 use varve_state::{Seeded, StartError};
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, RealFs};

@@ -16,6 +16,7 @@ use varve_vfs::{DynFs, parent_dir};
 use crate::directory::layout::{
     CUSTOM_ENGINE_PREFIX, DB, DB_SIDECARS, LSM, checksums_of, unusable,
 };
+use crate::directory::refusal::{Engines, Evidence, ForeignStore, decide};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 pub use custom::CustomEngine;
@@ -86,7 +87,7 @@ impl Database {
         asked: Option<EngineKind>,
         options: EngineOptions,
     ) -> Result<Self, StartError> {
-        reject_other_engines(fs, dir, &options)?;
+        let foreign = foreign_store(fs, dir, &options)?;
         // Both exist after an interrupted conversion, or if etcd was started on an LSM directory. See `leftovers`.
         let present = if stores(fs, dir, &options).newest()?.is_some() {
             Some(if options.custom.is_some() {
@@ -99,43 +100,16 @@ impl Database {
         } else {
             None
         };
-        if let (Some(present), Some(asked)) = (present, asked)
-            && present != asked
-        {
-            if options.custom.is_some() {
-                let name = |kind| {
-                    if kind == EngineKind::Btree {
-                        "btree"
-                    } else {
-                        options.stores_engine()
-                    }
-                };
-                return Err(StartError::Mismatch {
-                    path: dir.to_owned(),
-                    what: format!(
-                        "the database uses the {} engine, but the member is configured with {}; convert it first with \
-                         ServerBuilder::convert",
-                        name(present),
-                        name(asked)
-                    ),
-                });
-            }
-            return Err(StartError::OtherEngine {
-                path: dir.to_owned(),
-                present,
-                asked,
-            });
-        }
-        let kind = present.or(asked).unwrap_or_default();
-        if kind == EngineKind::Custom && options.custom.is_none() {
-            return Err(StartError::Other(
-                "no custom engine is registered; use ServerBuilder::custom_engine".to_owned(),
-            ));
-        }
-        if kind != EngineKind::Btree && options.btree.lock_memory {
-            let what = "--memory-mlock requires --backend btree: the lsm engine is designed for databases larger than memory";
-            return Err(StartError::Other(what.to_owned()));
-        }
+        let engines = Engines {
+            dir,
+            present,
+            foreign,
+            asked,
+            custom: options.custom.as_ref().map(CustomEngine::name),
+            locks_memory: options.btree.lock_memory,
+        };
+        let kind = engines.kind();
+        decide(Evidence::Engines(engines))?;
         Ok(Self {
             fs: fs.clone(),
             dir: dir.to_owned(),
@@ -308,42 +282,33 @@ fn stores(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Generations {
     }
 }
 
-/// Fails if `dir` holds a store of an engine that `options` cannot open, which would otherwise look like an empty
-/// directory.
-fn reject_other_engines(fs: &DynFs, dir: &Path, options: &EngineOptions) -> Result<(), StartError> {
+/// A store in `dir` of an engine that `options` cannot open.
+fn foreign_store(
+    fs: &DynFs,
+    dir: &Path,
+    options: &EngineOptions,
+) -> Result<Option<ForeignStore>, StartError> {
     if let Some(custom) = &options.custom {
         custom.check_name()?;
     }
     if !exists(fs, dir)? {
-        return Ok(());
+        return Ok(None);
     }
     for entry in fs.read_dir(dir).map_err(unusable(dir))? {
-        let (engine, advice) = match entry.strip_prefix(CUSTOM_ENGINE_PREFIX) {
-            Some(name) => (
-                name,
-                "open it with a program that registers this engine through ServerBuilder::custom_engine",
-            ),
-            None if entry == LSM => (
-                "lsm",
-                "to use a custom engine, first run: varve convert --to btree DATA_DIR",
-            ),
-            None => continue,
-        };
+        let custom = entry.strip_prefix(CUSTOM_ENGINE_PREFIX);
         let other = Generations {
             dir: dir.join(&entry),
             ..stores(fs, dir, options)
         };
-        if engine != options.stores_engine() && other.newest()?.is_some() {
-            return Err(StartError::Mismatch {
-                path: other.dir,
-                what: format!(
-                    "the database uses the {} engine; {advice}",
-                    engine.escape_debug()
-                ),
-            });
+        if (custom.is_some() || entry == LSM)
+            && custom.unwrap_or("lsm") != options.stores_engine()
+            && other.newest()?.is_some()
+        {
+            let (path, custom) = (other.dir, custom.map(str::to_owned));
+            return Ok(Some(ForeignStore { path, custom }));
         }
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The Raft index of the last entry applied to a database.

@@ -1,8 +1,10 @@
 //! The one reader of a data directory, for the server and the offline tools.
+pub mod advice;
 pub mod evidence;
 pub mod layout;
 pub mod locate;
 pub mod read_only;
+pub mod refusal;
 pub mod repair;
 pub mod replay;
 pub mod shell;

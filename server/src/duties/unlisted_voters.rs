@@ -10,6 +10,7 @@ use varve_raftnode::membership::{Cluster, Member};
 use varve_state::StartError;
 use varve_state::apply::conf_change::has_listed;
 use varve_state::directory::evidence::{FIRST_TERM, Overlap};
+use varve_state::directory::refusal::{Evidence, decide};
 use varve_vfs::DynFs;
 
 use super::logs;
@@ -19,9 +20,6 @@ use crate::peers::client::PeerClient;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_mins(1);
-
-const ADVICE: &str = "run `varveutl repair-members --data-dir DATA_DIR`, which shows both lists, and repeat it with \
-    --keep database. Use --keep raft only if that voter is left over from before a restore";
 
 #[derive(Clone, Debug)]
 pub(crate) struct UnlistedVoters {
@@ -50,29 +48,18 @@ impl UnlistedVoters {
             .voters
             .iter()
             .filter(|voter| !has_listed(own, voter.id));
-        let proven = join_all(missing.map(async |voter| {
-            self.belongs(client, own, commit, voter)
-                .await?
-                .then_some(voter.id)
-        }));
-        let Some(id) = proven.await.into_iter().flatten().next() else {
-            return Ok(());
-        };
-        let reason = format!(
-            "the Raft configuration lacks the voter {id:x}, which is running and which the database lists"
-        );
-        Err(StartError::unrecovered(None, reason, ADVICE))
+        let found = join_all(missing.map(|voter| self.probe(client, own, commit, voter))).await;
+        found.into_iter().flatten().try_for_each(decide)
     }
 
-    /// Whether `voter` lists both itself and this member, and either has a quorum or has this member's log. A restore
-    /// can reproduce the IDs, so they prove nothing. Returns `None` if it is down or runs etcd.
-    async fn belongs(
+    /// Returns `None` if `voter` is down, runs etcd, or does not list both itself and this member.
+    async fn probe(
         &self,
         client: &PeerClient,
         own: &Cluster,
         commit: u64,
         voter: &Member,
-    ) -> Option<bool> {
+    ) -> Option<Evidence<'static>> {
         let probes = voter
             .peer_urls
             .iter()
@@ -83,18 +70,24 @@ impl UnlistedVoters {
                 .iter()
                 .any(|id| theirs.member(*id).is_none())
         {
-            return Some(false);
+            return None;
         }
         let history = logs::history(client, own.cluster_id, voter, commit)
             .await
             .ok()??;
-        if history.is_current {
-            return Some(true);
-        }
-        // The entries of the first term follow from the flags.
-        let anchor = history.anchor.filter(|anchor| anchor.term > FIRST_TERM)?;
-        let scan = logs::scan(&self.fs, &self.wal).await.ok()?;
-        Some(matches!(scan.compare(anchor), Overlap::EqualTo(_)))
+        // The entries of the first term follow from the flags. A quorum saves reading the WAL.
+        let has_same_log = match history.anchor {
+            Some(anchor) if anchor.term > FIRST_TERM && !history.is_current => {
+                let scan = logs::scan(&self.fs, &self.wal).await.ok()?;
+                matches!(scan.compare(anchor), Overlap::EqualTo(_))
+            }
+            _ => false,
+        };
+        Some(Evidence::UnlistedVoter {
+            id: voter.id,
+            has_quorum: history.is_current,
+            has_same_log,
+        })
     }
 
     /// Repeats [`check`](Self::check), for voters that start later.

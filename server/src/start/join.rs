@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use varve_raftnode::membership::{Cluster, Member, cluster_id};
 use varve_state::StartError;
 use varve_state::apply::compat::minor;
+use varve_state::directory::refusal::{Evidence, decide};
 
 use super::advice;
 use crate::config::{CompatVersion, Config, Scheme, Url};
@@ -127,19 +128,8 @@ async fn new_cluster(config: &Config, client: &PeerClient) -> Result<FirstStart,
     let asked = others
         .iter()
         .map(|url| remote::fetch_cluster(client, url, BOOTSTRAPPED_TIMEOUT, false));
-    if let Some(running) = remote::first(asked).await
-        && running
-            .member(own)
-            .is_some_and(|m| !m.client_urls.is_empty())
-    {
-        let reason = format!("member {own:x} has already been bootstrapped");
-        let is_voter = running.voters().any(|voter| voter.id == own);
-        let advice = if is_voter && running.voters().count() == 2 {
-            advice::ONE_OF_TWO
-        } else {
-            advice::HAS_RUN
-        };
-        return Err(StartError::unrecovered(None, reason, advice));
+    if let Some(running) = &remote::first(asked).await {
+        decide(Evidence::Bootstrap { id: own, running })?;
     }
     Ok(FirstStart {
         id: own,
@@ -157,17 +147,13 @@ async fn join(config: &Config, client: &PeerClient) -> Result<FirstStart, StartE
     let local = described(config).map_err(StartError::Other)?;
     let (running, local) = running(local, config, client).await?;
     let own = own(&local, &config.name).map_err(StartError::Other)?;
-    if !is_compatible(config, client, &running, own, config.request_timeout()).await {
-        return Err(StartError::Other(
-            "incompatible with current running cluster".to_owned(),
-        ));
-    }
-    let learners = running.members().filter(|m| m.is_learner).count();
-    if learners > config.max_learners {
-        return Err(StartError::Other(
-            "membership: too many learner members in cluster".to_owned(),
-        ));
-    }
+    let is_compatible =
+        is_compatible(config, client, &running, own, config.request_timeout()).await;
+    decide(Evidence::Versions { is_compatible })?;
+    decide(Evidence::Learners {
+        count: running.members().filter(|m| m.is_learner).count(),
+        limit: config.max_learners,
+    })?;
     Ok(FirstStart {
         id: own,
         cluster_id: running.cluster_id,
@@ -197,8 +183,8 @@ async fn running(
         wait_for_dns(&peer_urls(&local), &peer_urls(running.members())).await;
         match assign_ids(&mut members, &running).await {
             Ok(()) => Some((running, members)),
-            Err(why) => {
-                *refusal.lock() = StartError::unrecovered(None, why, advice::OTHER_MEMBERS);
+            Err(error) => {
+                *refusal.lock() = error;
                 None
             }
         }
@@ -218,17 +204,15 @@ fn own(members: &[Member], name: &str) -> Result<u64, String> {
 }
 
 /// Gives the members of the flags the ids of the running members at the same URLs.
-pub(crate) async fn assign_ids(local: &mut [Member], running: &Cluster) -> Result<(), String> {
-    let refused = |why: String| {
-        let peers: Vec<String> = running
-            .members()
-            .map(|m| format!("{:x}={}", m.id, m.peer_urls.join(",")))
-            .collect();
-        format!("error validating peerURLs {{{}}}: {why}", peers.join(" "))
+pub(crate) async fn assign_ids(local: &mut [Member], running: &Cluster) -> Result<(), StartError> {
+    let described = local.len();
+    let list = |unmatched| Evidence::MemberList {
+        running,
+        described,
+        unmatched,
     };
-    if running.members().count() != local.len() {
-        return Err(refused("member count is unequal".to_owned()));
-    }
+    // Comparing URLs can wait for DNS, so the counts come first.
+    decide(list(None))?;
     for member in running.members() {
         let same = local
             .iter()
@@ -236,13 +220,7 @@ pub(crate) async fn assign_ids(local: &mut [Member], running: &Cluster) -> Resul
         let found = join_all(same).await.into_iter().position(|same| same);
         match found {
             Some(at) => local[at].id = member.id,
-            None => {
-                return Err(refused(format!(
-                    "PeerURLs: no match found for existing member ({:x}, [{}])",
-                    member.id,
-                    member.peer_urls.join(" ")
-                )));
-            }
+            None => decide(list(Some(member)))?,
         }
     }
     Ok(())

@@ -8,6 +8,7 @@ use varve_raftnode::membership::to_json;
 use varve_state::StartError;
 use varve_state::apply::compat::{Minor, minor};
 use varve_state::apply::has_v2_keys_after;
+use varve_state::directory::refusal::{Evidence, decide};
 use varve_state::stored_release::{StoredRelease, UNDECIDED, WITHOUT_TERM, release_for};
 use varve_vfs::durable;
 
@@ -42,11 +43,11 @@ pub(super) fn settle(
     config.stand_in_for(release_for(found));
     let of = format!("{}.{}", found.0, found.1);
     let compat = config.compat;
-    if config.enable_v2 && !compat.has_v2_api() {
-        return Err(StartError::Other(format!(
-            "the cluster is at version {of}, which has no v2 API: start this member without --enable-v2"
-        )));
-    }
+    decide(Evidence::Release {
+        found,
+        compat,
+        enable_v2: config.enable_v2,
+    })?;
     if found <= WITHOUT_TERM && compat > release_for(found) {
         tracing::warn!(
             cluster_version = of,

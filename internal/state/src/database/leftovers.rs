@@ -12,6 +12,7 @@ use varve_vfs::DynFs;
 
 use super::{Database, consistent_index, exists};
 use crate::directory::layout::{CONVERTED_DB, DB, DB_SIDECARS, REPLACED_LSM};
+use crate::directory::refusal::{Evidence, TwoDatabases, decide};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
 
@@ -71,9 +72,11 @@ impl Database {
         if let Ok(index) = self
             .open_read_only(&path)
             .and_then(|file| consistent_index(&file))
-            && index > recoverable_index
         {
-            return Err(self.conflict(index, consistent_index(active)?));
+            decide(Evidence::UnusedFile {
+                found: self.with_file(index, consistent_index(active)?),
+                recoverable_index,
+            })?;
         }
         tracing::warn!(path = %path.display(), "ignoring a B+tree database file because this member uses the {} engine", self.options.stores_engine());
         Ok(())
@@ -123,7 +126,7 @@ impl Database {
         let is_copy = file_index == lsm_index
             && hash_snapshot(&*file.snapshot()?)? == hash_snapshot(&*active.snapshot()?)?;
         if !is_copy && !is_empty(&file)? {
-            return Err(self.conflict(file_index, lsm_index));
+            return Err(self.with_file(file_index, lsm_index).conflict());
         }
         self.remove_names(&[DB])
     }
@@ -145,21 +148,12 @@ impl Database {
         Ok(removed)
     }
 
-    fn conflict(&self, file_index: u64, lsm_index: u64) -> StartError {
-        let engine = self.options.stores_engine();
-        let (keep, discard) = if file_index > lsm_index {
-            ("db", self.path())
-        } else {
-            (engine, self.dir.join(DB))
-        };
-        StartError::Mismatch {
-            path: self.dir.clone(),
-            what: format!(
-                "found two databases with different content: db at raft index {file_index} and {engine} at raft index \
-                 {lsm_index}. This can happen when etcd is started on another engine's data directory. Both were kept. To \
-                 continue with {keep}, move {} out of the data directory and retry",
-                discard.display()
-            ),
+    fn with_file(&self, file_index: u64, store_index: u64) -> TwoDatabases<'_> {
+        TwoDatabases {
+            dir: &self.dir,
+            engine: self.options.stores_engine(),
+            file: (self.dir.join(DB), file_index),
+            store: (self.path(), store_index),
         }
     }
 }

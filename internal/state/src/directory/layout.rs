@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use varve_vfs::{DynFs, OpenOptions};
 
+use super::refusal::{Evidence, decide};
 use crate::error::StartError;
 
 /// Permission bits of every directory.
@@ -193,7 +194,11 @@ impl DataDir {
     /// The path is not a directory, belongs to something else, or cannot be written. Nothing of a
     /// foreign directory is changed.
     pub fn prepare(&self, fs: &DynFs) -> Result<(), StartError> {
-        self.identify(fs)?;
+        let (names, ours) = (self.identify(fs)?, [MEMBER, FIXTURES]);
+        for name in names.iter().filter(|n| !ours.contains(&n.as_str())) {
+            tracing::warn!(filename = %name, data_dir = %self.root.display(),
+                "found an unexpected file in the data directory");
+        }
         for dir in [&self.root, &self.member(), &self.snap] {
             fs.create_dir_all(dir, DIR_MODE).map_err(unusable(dir))?;
             warn_if_open(fs, dir);
@@ -208,29 +213,22 @@ impl DataDir {
         Ok(())
     }
 
-    fn identify(&self, fs: &DynFs) -> Result<(), StartError> {
-        let metadata = match fs.metadata(&self.root) {
-            Ok(metadata) => metadata,
-            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(()),
-            Err(e) => return Err(unusable(&self.root)(e)),
+    /// Fails if the root cannot be a member's. Returns the names in it.
+    pub(crate) fn identify(&self, fs: &DynFs) -> Result<Vec<String>, StartError> {
+        let path = &self.root;
+        let (is_dir, names) = match fs.metadata(path) {
+            Ok(found) if found.is_dir => (true, fs.read_dir(path).map_err(unusable(path))?),
+            Ok(_) => (false, Vec::new()),
+            Err(e) if e.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+            Err(e) => return Err(unusable(path)(e)),
         };
-        if !metadata.is_dir {
-            return Err(StartError::NotADirectory {
-                path: self.root.clone(),
-            });
-        }
-        let names = fs.read_dir(&self.root).map_err(unusable(&self.root))?;
-        if names.iter().any(|n| n == PROXY) {
-            return Err(StartError::ProxyDir {
-                path: self.root.clone(),
-            });
-        }
-        let ours = [MEMBER, FIXTURES];
-        for name in names.iter().filter(|n| !ours.contains(&n.as_str())) {
-            tracing::warn!(filename = %name, data_dir = %self.root.display(),
-                "found an unexpected file in the data directory");
-        }
-        Ok(())
+        let has_proxy = names.iter().any(|name| name == PROXY);
+        decide(Evidence::Root {
+            path,
+            is_dir,
+            has_proxy,
+        })?;
+        Ok(names)
     }
 }
 

@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member, member_id};
 use varve_state::apply::compat::minor;
 use varve_state::directory::layout::DataDir;
+use varve_state::directory::refusal::{Evidence, decide};
 
 use super::configuration::{is_unix, listen_urls};
 use super::connect::{self, TIMEOUT};
@@ -80,11 +81,11 @@ pub(super) async fn check(
     {
         report.error("--name selects another member's URLs in --initial-cluster, so this member would use its ID");
     }
-    let learners = cluster.members().filter(|member| member.is_learner).count();
-    if learners > config.max_learners {
+    let count = cluster.members().filter(|member| member.is_learner).count();
+    let limit = config.max_learners;
+    if decide(Evidence::Learners { count, limit }).is_err() {
         report.error(format!(
-            "--max-learners is {}, but the cluster would need {learners}; remove a learner, or raise it on every member",
-            config.max_learners
+            "--max-learners is {limit}, but the cluster would need {count}; remove a learner, or raise it on every member"
         ));
     }
     let others: Vec<_> = cluster

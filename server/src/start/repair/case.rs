@@ -16,6 +16,8 @@ use crate::start::lost::Timelines;
 
 /// Restarts and repairs in a row after which a member that never became ready exits.
 pub(super) const MAX_ATTEMPTS: u32 = 6;
+/// Failures to open the same files that are followed by another attempt, such as one without the saved key index.
+pub(super) const MAX_FAILURES: u32 = 3;
 
 /// A data directory that needs more than an ordinary start.
 #[derive(Debug)]
@@ -137,6 +139,7 @@ impl Repair<'_> {
             },
             seen: Seen::Nothing,
             is_exhausted: journal.attempts >= MAX_ATTEMPTS,
+            is_stuck: failures > MAX_FAILURES,
             is_catching_up: may_be_catching_up
                 && journal.is_for_member(scan)
                 && scan.has_run

@@ -68,12 +68,15 @@ pub(crate) enum Reason {
     CatchingUp,
     /// Repeated repairs have not made the member ready.
     Exhausted,
+    /// The same files keep failing to open.
+    Stuck,
 }
 
 pub(crate) fn decide(evidence: &Evidence) -> Plan {
     let (flags, local) = (evidence.flags, evidence.local);
     let is_intact = local.database == Db::Intact;
     let plan = match (local.log, local.finding) {
+        _ if evidence.progress.is_stuck => Plan::Stop(Reason::Stuck),
         _ if local.has_no_data() => evidence.with_archive(),
         _ if local.restore == Restore::Unfinished => Plan::Stop(Reason::RestoreUnfinished),
         (Log::BeforeRestore, _) => Plan::Stop(Reason::RestoreBesideLog),

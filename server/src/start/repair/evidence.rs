@@ -44,6 +44,8 @@ pub(crate) struct Progress {
     pub(crate) seen: Seen,
     /// Whether the member was repaired too often without becoming ready.
     pub(crate) is_exhausted: bool,
+    /// Whether this start has failed too often to open the same files.
+    pub(crate) is_stuck: bool,
     /// Whether the database is the other voter's, and still older than the one that it replaced.
     pub(crate) is_catching_up: bool,
     /// Whether a source has failed only because of the disk.

@@ -129,6 +129,7 @@ impl Case {
                 "failed to force a new cluster: a repair has not caught up with the database that it replaced",
                 advice::FINISH_CATCH_UP,
             ),
+            Reason::Stuck => (problem, advice::CHECK_DISK),
             Reason::Exhausted => (
                 "the member was repaired repeatedly without becoming ready",
                 advice::CHECK_DISK,
@@ -236,6 +237,9 @@ impl Repair<'_> {
     pub(super) fn refusal(&self, case: &mut Case, reason: Reason, survey: &Survey) -> StartError {
         if let Some(archive) = case.archive.take().filter(|_| reason == Reason::Archive) {
             return archive.map_or_else(|error| error, |found| found.refusal(self.config));
+        }
+        if let Some(cause) = case.cause.take_if(|_| reason == Reason::Stuck) {
+            return cause;
         }
         let (why, advice) = case.explain(reason, survey);
         // The cause of an unpaired database only repeats the reason.

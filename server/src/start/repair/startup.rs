@@ -6,13 +6,10 @@ use varve_state::StartError;
 use varve_state::directory::layout::unusable;
 
 use super::Repair;
-use super::case::Case;
+use super::case::{Case, MAX_FAILURES};
 use super::execute::Recovered;
 use super::findings::Ended;
 use super::survey::Network;
-
-/// Attempts to open the same files. The second one rebuilds the key index, and the third follows a refuted finding.
-const MAX_FAILURES: u32 = 3;
 
 #[derive(Debug, Default)]
 pub(crate) struct Startup {
@@ -72,17 +69,17 @@ impl Startup {
     /// Takes the error of an attempt to open the files.
     ///
     /// # Errors
-    /// The same error, unless another recovery could help.
+    /// The same error, unless it shows damage. The next recovery then decides.
     pub(crate) fn failed(
         &mut self,
         repair: &Repair<'_>,
         error: StartError,
     ) -> Result<(), StartError> {
-        let is_damage = error.is_database_damage() || error.is_log_damage();
-        if !is_damage || self.failures >= MAX_FAILURES {
+        if !error.is_database_damage() && !error.is_log_damage() {
             return Err(error);
         }
-        if matches!(error, StartError::LogLost(_)) {
+        // A record counts as a restart, and none follows the last failure.
+        if matches!(error, StartError::LogLost(_)) && self.failures < MAX_FAILURES {
             repair.record(&error, Ended::default());
         }
         (self.cause, self.failures) = (Some(error), self.failures + 1);

@@ -131,6 +131,7 @@ impl Repair<'_> {
         network.announce(case.early(self.token_hash()));
         let local = case.found.local;
         let is_irrelevant = case.flags.force_new_cluster
+            || case.progress.is_stuck
             || matches!(
                 local.log,
                 Log::BeforeRestore | Log::Misplaced | Log::Foreign

@@ -9,12 +9,10 @@ use crate::apply::compat::may_serve_v2;
 use crate::apply::has_v2_keys_after;
 use crate::apply::reconcile::{Membership, Records};
 use crate::compat_version::CompatVersion;
+use crate::directory::advice;
 use crate::error::StartError;
 use crate::stored_log::v2_store;
 use crate::stored_release::StoredRelease;
-
-const REMOVED_ADVICE: &str = "if this member was removed on purpose, do not start it again. Otherwise, add it again \
-    (etcdctl member add), move its data directory and WAL aside, and start it with --initial-cluster-state=existing";
 
 /// What the open files hold, and the flags that it must fit.
 #[derive(Debug)]
@@ -69,7 +67,7 @@ pub fn refuse_removed(cluster: &Cluster) -> Result<(), StartError> {
              be used again",
             cluster.local_id
         );
-        return Err(StartError::unrecovered(None, reason, REMOVED_ADVICE));
+        return Err(StartError::unrecovered(None, reason, advice::REMOVED));
     }
     Ok(())
 }

@@ -25,10 +25,7 @@ impl Files {
     /// Call this if `found` has no [problem](super::Local::problem).
     pub fn trial_start(&self, found: &Examination) -> Result<(), StartError> {
         let Self { fs, dir, .. } = &self.dry_run()?;
-        if self.exists(&dir.proxy())? {
-            let path = dir.root.clone();
-            return Err(StartError::ProxyDir { path });
-        }
+        dir.identify(&self.fs)?;
         let database = Database {
             fs: fs.clone(),
             ..found.database.clone()

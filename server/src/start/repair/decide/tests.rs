@@ -10,6 +10,7 @@ const UNTRIED: Progress = Progress {
     archive: Archived::Nothing,
     seen: Seen::Nothing,
     is_exhausted: false,
+    is_stuck: false,
     is_catching_up: false,
     has_disk_error: false,
 };
@@ -99,6 +100,7 @@ fn progresses() -> Vec<Progress> {
         ]),
         seen: d.pick(&[Seen::Nothing, Seen::PeerData, Seen::OwnRun]),
         is_exhausted: d.pick(&BOOLS),
+        is_stuck: false,
         is_catching_up: d.pick(&BOOLS),
         has_disk_error: d.pick(&BOOLS),
     })
@@ -394,6 +396,24 @@ fn every_plan_follows_the_rules() {
                 .insert(0, peers[rng.usize(from..peers.len())]);
             check(&mut evidence);
         }
+    }
+}
+
+#[test]
+fn files_that_keep_failing_to_open_end_the_start() {
+    for (flags, local) in members() {
+        let evidence = Evidence {
+            flags,
+            local,
+            peers: vec![Peer::Silent],
+            progress: Progress {
+                is_stuck: true,
+                source: Some(Source::Wal),
+                ..UNTRIED
+            },
+            waited: Duration::ZERO,
+        };
+        assert_eq!(decide(&evidence), Plan::Stop(Reason::Stuck), "{evidence:?}");
     }
 }
 

@@ -99,22 +99,22 @@ macro_rules! other_history {
     };
 }
 
-pub(super) const REPLACE_DATABASE: &str = concat!(
+pub const REPLACE_DATABASE: &str = concat!(
     "this member's database is unusable, and the other members have a quorum and all the data. If --auto-repair is off, \
      restart with --auto-repair=true. Otherwise, ",
     replace!()
 );
-pub(super) const REPLACE_LOG: &str = concat!(
+pub const REPLACE_LOG: &str = concat!(
     "this member has lost Raft entries, so it must not vote under its current ID. The other members have a quorum and all \
      the data: restart this member with --auto-rejoin. If that is already set, ",
     replace!()
 );
-pub(super) const AWAIT_QUORUM: &str = concat!(
+pub const AWAIT_QUORUM: &str = concat!(
     if_unmounted!(),
     "The other members have no quorum: keep the data directory, start them, and then start this member again. ",
     if_quorum_is_lost!()
 );
-pub(super) const QUORUM_IS_BEHIND: &str = concat!(
+pub const QUORUM_IS_BEHIND: &str = concat!(
     "the other members have a quorum, but lack entries that this member has applied. Either they lost data, or the cluster \
      was restored or forced without this member. Keep all data directories, and compare the databases (etcd-dump-db diff). If \
      the other members have the right data, ",
@@ -122,21 +122,21 @@ pub(super) const QUORUM_IS_BEHIND: &str = concat!(
     ". Otherwise, restore the most recent intact database on all members. ",
     restore_database!()
 );
-pub(super) const ONE_OF_TWO: &str = concat!(
+pub const ONE_OF_TWO: &str = concat!(
     if_unmounted!(),
     "Otherwise, if the other of the two voters is intact, it has all the data: ",
     start_empty!(),
     ". ",
     if_none_is_intact!()
 );
-pub(super) const ONE_OF_TWO_BESIDE_ETCD: &str = concat!(
+pub const ONE_OF_TWO_BESIDE_ETCD: &str = concat!(
     if_unmounted!(),
     "The other of the two voters has no quorum without this member, and does not report its log. Keep both data \
      directories, and compare the databases (etcd-dump-db diff): the other voter may have lost data too, or this \
      database may be from before a restore. ",
     if_quorum_is_lost!()
 );
-pub(super) const PARTNER_DIFFERS: &str = concat!(
+pub const PARTNER_DIFFERS: &str = concat!(
     "the other of the two voters lacks entries that this member has applied. Either it is damaged, or this database is \
      from before a restore. Keep both data directories, check that each member has the right volumes, and compare the \
      databases (etcd-dump-db diff). If the other voter has the right data, ",
@@ -144,56 +144,56 @@ pub(super) const PARTNER_DIFFERS: &str = concat!(
     ". ",
     if_none_is_intact!()
 );
-pub(super) const DONOR_DIFFERS: &str = concat!(
+pub const DONOR_DIFFERS: &str = concat!(
     databases_differ!(),
     "If the leader has the right data, ",
     replace!(),
     or_salvage!()
 );
-pub(super) const DONOR_DIFFERS_OF_TWO: &str = concat!(
+pub const DONOR_DIFFERS_OF_TWO: &str = concat!(
     databases_differ!(),
     "If the other voter has the right data, ",
     start_empty!(),
     or_salvage!()
 );
-pub(super) const SOLE_DATABASE: &str = concat!(
+pub const SOLE_DATABASE: &str = concat!(
     "this member's database is unusable, and there is no other member. ",
     without_database!()
 );
-pub(super) const FORCED_DATABASE: &str = concat!(force_another!(), without_database!());
-pub(super) const SOLE_LOG: &str = concat!(
+pub const FORCED_DATABASE: &str = concat!(force_another!(), without_database!());
+pub const SOLE_LOG: &str = concat!(
     "this member's WAL is corrupt or incomplete, and no other member can replace it. ",
     without_log!()
 );
-pub(super) const FORCED_LOG: &str = concat!(force_another!(), without_log!());
-pub(super) const ONLY_VOTER: &str = concat!(
+pub const FORCED_LOG: &str = concat!(force_another!(), without_log!());
+pub const ONLY_VOTER: &str = concat!(
     if_unmounted!(),
     "Otherwise, this member is the only voter and its database is intact. Start it with --force-new-cluster, or a learner \
      instead if that has a later revision (etcd-dump-db info). Then add the others back with empty directories"
 );
-pub(super) const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
+pub const RESTORE_AGAIN: &str = "this member was restored, but its files are incomplete. If a volume is not mounted, mount it \
     and start again. Otherwise, move its data directory and WAL aside and repeat the restore (varveutl snapshot restore), \
     with the same --wal-dir as the server";
-pub(super) const RESTORED_DATABASE: &str = "this member was restored, but its database is unusable. Move its data directory and WAL \
+pub const RESTORED_DATABASE: &str = "this member was restored, but its database is unusable. Move its data directory and WAL \
     aside and repeat the restore (varveutl snapshot restore), with the same --wal-dir as the server. If the restore warns of a \
     record, or this error returns, the backup is corrupt: use another one, or recover its readable keys with varveutl salvage, \
     and restore the result on all members";
-pub(super) const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
+pub const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
     member/wal, move the data directory aside too, and repeat the restore (varveutl snapshot restore)";
-pub(super) const NO_DATA: &str = concat!(if_unmounted!(), "If its data is lost, ", replace!());
-pub(super) const HAS_RUN: &str = concat!(
+pub const NO_DATA: &str = concat!(if_unmounted!(), "If its data is lost, ", replace!());
+pub const HAS_RUN: &str = concat!(
     if_unmounted!(),
     "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
     replace!(),
     ". ",
     if_quorum_is_lost!()
 );
-pub(super) const NO_PEER: &str = concat!(
+pub const NO_PEER: &str = concat!(
     if_unmounted!(),
     "Otherwise, check the URLs in --initial-cluster and start the other members. ",
     if_quorum_is_lost!()
 );
-pub(super) const OTHER_MEMBERS: &str = concat!(
+pub const OTHER_MEMBERS: &str = concat!(
     if_unmounted!(),
     "Otherwise, --initial-cluster must list exactly the cluster's members. If this member is not one of them or has run \
      before, and they have a quorum, remove its old ID if that is listed (etcdctl member remove), ",
@@ -201,52 +201,54 @@ pub(super) const OTHER_MEMBERS: &str = concat!(
     ". ",
     if_quorum_is_lost!()
 );
-pub(super) const REMOVED: &str = concat!(
+pub const REMOVED: &str = concat!(
     "if this member was removed on purpose, do not start it again. Otherwise, ",
     add_again!()
 );
-pub(super) const OTHER_HISTORY: &str = concat!(other_history!(), replace!());
-pub(super) const OTHER_HISTORY_OF_TWO: &str = concat!(other_history!(), start_empty!());
-pub(super) const FINISH_RESTORE: &str = concat!(
+pub const OTHER_HISTORY: &str = concat!(other_history!(), replace!());
+pub const OTHER_HISTORY_OF_TWO: &str = concat!(other_history!(), start_empty!());
+pub const FINISH_RESTORE: &str = concat!(
     "to finish the restore, stop all members, restore the same snapshot on each, and then start them. A new \
      --initial-cluster-token keeps restored members apart from old ones. To keep the running cluster's data instead, ",
     replace!()
 );
-pub(super) const FINISH_STAGED: &str =
+pub const FINISH_STAGED: &str =
     "run the restore again, or delete DATA_DIR/tmp.member to start empty";
-pub(super) const UNPAIRED: &str = concat!(
+pub const UNPAIRED: &str = concat!(
     if_unmounted!(),
     "Check that --data-dir and --wal-dir are the ones that it last ran with. If the database is lost, run: varveutl repair \
      --data-dir DATA_DIR --wal-dir WAL_DIR. That shows a plan, and changes nothing without --apply. If the other members \
      have a quorum, you can also ",
     replace!()
 );
-pub(super) const FOREIGN_LOG: &str = concat!(
+pub const FOREIGN_LOG: &str = concat!(
     if_unmounted!(),
     "Use the --wal-dir that it has had since it was created, restored or promoted. If the WAL is right and the database is not, \
      run: varveutl repair --data-dir DATA_DIR --wal-dir WAL_DIR. If the other members have a quorum, you can also ",
     replace!()
 );
-pub(super) const OTHER_TOKEN: &str = concat!(
+pub const OTHER_TOKEN: &str = concat!(
     "if this member belongs to the running cluster, start it with that cluster's --initial-cluster-token. If it starts a \
      new cluster, stop the old members first. To join the running cluster under a new ID regardless, ",
     replace!()
 );
-pub(super) const CHECK_DISK: &str = "check the disk with dmesg and smartctl, and then start the member again. The files from before \
+pub const CHECK_DISK: &str = "check the disk with dmesg and smartctl, and then start the member again. The files from before \
     the first repair are in member/corrupt";
-pub(super) const STOP_OLD_MEMBERS: &str = "to finish the restore, stop the members that were not restored, restore the same snapshot \
+pub const STOP_OLD_MEMBERS: &str = "to finish the restore, stop the members that were not restored, restore the same snapshot \
     on each, and then start all members. A new --initial-cluster-token keeps restored members apart from old ones";
-pub(super) const FINISH_CATCH_UP: &str = "start both voters without --force-new-cluster. If the other one is lost, the most \
+pub const FINISH_CATCH_UP: &str = "start both voters without --force-new-cluster. If the other one is lost, the most \
     recent database is in the newest set in member/corrupt: restore it (varveutl snapshot restore) with --skip-hash-check. To \
     force a cluster without its last writes, delete member/repair";
+pub const UNLISTED_VOTER: &str = "run `varveutl repair-members --data-dir DATA_DIR`, which shows both lists, and repeat it with \
+    --keep database. Use --keep raft only if that voter is left over from before a restore";
 
-pub(super) const JOIN_LOST: &str = "if a volume of this member is not mounted, mount it and start again. If its data is lost, remove the \
+pub const JOIN_LOST: &str = "if a volume of this member is not mounted, mount it and start again. If its data is lost, remove the \
     old member (varvectl member remove) and start again, or add --auto-rejoin";
-pub(super) const JOIN_REMOVED: &str = "if it was removed on purpose, do not start it again. To join as a new member, delete its data directory";
-pub(super) const JOIN_TAKEN: &str = "give this member its own --name and peer URL, or first remove the other one (varvectl member remove)";
-pub(super) const JOIN_MOVED: &str = "restore the earlier flags, or remove that member (varvectl member remove) and delete this data directory";
-pub(super) const JOIN_ADVERTISE: &str = "set --advertise-host or --initial-advertise-peer-urls to an address that the members can reach";
-pub(super) const JOIN_CREDENTIALS: &str = "with authentication enabled, --join needs the root user: put root.crt and root.key in --certs-dir, \
+pub const JOIN_REMOVED: &str = "if it was removed on purpose, do not start it again. To join as a new member, delete its data directory";
+pub const JOIN_TAKEN: &str = "give this member its own --name and peer URL, or first remove the other one (varvectl member remove)";
+pub const JOIN_MOVED: &str = "restore the earlier flags, or remove that member (varvectl member remove) and delete this data directory";
+pub const JOIN_ADVERTISE: &str = "set --advertise-host or --initial-advertise-peer-urls to an address that the members can reach";
+pub const JOIN_CREDENTIALS: &str = "with authentication enabled, --join needs the root user: put root.crt and root.key in --certs-dir, \
     or set --join-cert-file or --join-password-file";
-pub(super) const JOIN_URLS: &str =
+pub const JOIN_URLS: &str =
     "--join must list the client URLs of running members of one cluster, which needs a quorum";
