@@ -270,15 +270,21 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
     /// A failure only stops new calls. The server may have sent responses, a GOAWAY or a TLS alert before it closed
     /// the connection, and those say more than a broken pipe.
     fn write(&mut self, cx: &mut Context<'_>) -> bool {
-        if self.write_failure.is_some() {
-            return false;
-        }
-        self.try_write(cx).unwrap_or_else(|error| {
+        if self.write_failure.is_none() {
+            let error = match self.try_write(cx) {
+                Ok(has_written) => return has_written,
+                Err(error) => error,
+            };
             let status = Status::unavailable(format!("error writing to server: {error}"));
             self.inbox.close(status);
             self.write_failure = Some((error.to_string(), Box::pin(sleep(DRAIN_TIMEOUT))));
-            false
-        })
+        }
+        // Discard the output, because a backlog would pause reading.
+        let backlog = self.wire.unwritten_bytes();
+        if backlog > 0 {
+            self.wire.wrote(backlog);
+        }
+        backlog > 0
     }
 
     fn try_write(&mut self, cx: &mut Context<'_>) -> io::Result<bool> {

@@ -216,6 +216,8 @@ async fn input_is_still_read_after_a_failed_write() {
 
     writes_left.store(0, Ordering::Relaxed);
     let mut unanswered = call(&connection, b"x").unwrap();
+    // More than the backlog at which reading pauses.
+    let _backlog: Vec<_> = (0..100).map(|_| call(&connection, &[0; 16_000])).collect();
     tokio::time::sleep(Duration::from_millis(1)).await;
     assert!(call(&connection, b"x").unwrap_err().unsent);
     server.answer(stream, b"1");
