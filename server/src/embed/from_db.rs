@@ -1,4 +1,6 @@
 //! Founds a cluster with the data of an embedded database.
+mod directory;
+
 use std::path::Path;
 use std::sync::Arc;
 
@@ -6,13 +8,13 @@ use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::Db;
 use varve_state::database::Database;
+use varve_state::directory::evidence::Files;
 use varve_state::{Changes, Identity, MemberPlace, StartError, create_on_engine};
 
 use super::builder::ServerBuilder;
 use super::server::Server;
 use crate::config::{Config, EngineKind};
-use crate::start::Storage;
-use crate::start::bootstrap::engine_options;
+use crate::start::repair::Repair;
 
 impl ServerBuilder {
     /// Like [`start`](Self::start), but first creates the data directory with a copy of the `varve_mvcc::Db` at `path`.
@@ -22,20 +24,32 @@ impl ServerBuilder {
     /// must be closed, and its files do not change.
     ///
     /// # Errors
-    /// The data directory is not empty: call this once, and restart the member with [`start`](Self::start). A copy that
-    /// fails or is interrupted leaves no member behind, and can be repeated.
+    /// The data directory already has a member: call this once, and restart the member with [`start`](Self::start). If the
+    /// copy or the start fails, no member is left behind, and the call can be repeated.
     pub fn start_from_db(self, path: impl AsRef<Path>) -> Result<Server, StartError> {
         let path = path.as_ref();
         // The member's ID depends on its peer port.
         let bound = self.bind()?;
-        create_member(bound.settings.storage(), &bound.config, path).map_err(|cause| {
+        // This keeps a temporary directory until the member has been discarded.
+        let settings = bound.settings.clone();
+        let files = Repair::new(&bound.config, &settings.storage()).files;
+        create_member(&files, &bound.config, path).map_err(|cause| {
             StartError::Other(format!("failed to start from {}: {cause}", path.display()))
         })?;
-        bound.start()
+        // The application may continue with its `Db`, which would outdate the copy.
+        bound
+            .start()
+            .map_err(|error| match directory::discard(&files) {
+                Ok(()) => error,
+                Err(cause) => StartError::Other(format!(
+                    "{error}; also failed to delete the new member in {}: {cause}",
+                    files.dir.root.display()
+                )),
+            })
     }
 }
 
-fn create_member(storage: Storage, config: &Config, db: &Path) -> Result<(), StartError> {
+fn create_member(files: &Files, config: &Config, db: &Path) -> Result<(), StartError> {
     // Other initial members would share the cluster's ID, but not its data.
     if config.initial_cluster.len() != 1
         || !config.initial_cluster_is_new
@@ -52,16 +66,12 @@ fn create_member(storage: Storage, config: &Config, db: &Path) -> Result<(), Sta
         .verify(name, &config.initial_advertise_peer_urls)
         .and_then(|()| Identity::new(name, cluster, &config.initial_cluster_token))
         .map_err(StartError::Other)?;
-    let fs = &storage.fs;
-    let place = MemberPlace::new(config.data_dir.clone(), config.wal_dir.as_deref());
-    place.check_is_empty(fs).map_err(|cause| {
-        StartError::Other(format!("{cause}; to restart a member, call start()"))
-    })?;
-    let mut options = engine_options(config);
-    options.custom = storage.custom_engine;
+    directory::prepare(files, db)?;
+    // The start moves the WAL to `--wal-dir`, which may be a mount point and so cannot be staged.
+    let (fs, place) = (&files.fs, MemberPlace::new(config.data_dir.clone(), None));
     // The conversion is staged too, so that its failure leaves no member on the wrong engine.
     create_on_engine(fs, &place, &identity, Changes::default(), |snap, file| {
-        let wanted = Database::find(fs, snap, config.engine, options)?;
+        let wanted = Database::find(fs, snap, config.engine, files.options.clone())?;
         let options = BtreeOptions {
             mmap: false,
             ..BtreeOptions::default()

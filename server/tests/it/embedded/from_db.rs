@@ -135,6 +135,61 @@ async fn a_start_whose_engine_failed_can_be_repeated() {
     assert_eq!(get(&restart(server).client(), "color").await, "blue");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_start_leaves_no_outdated_copy_and_keeps_other_files() {
+    let dir = scratch();
+    let [db, data, wal] = ["db", "data", "wal"].map(|name| dir.path().join(name));
+    write_db(&db, varve_mvcc::EngineKind::Btree);
+    let others = [&data, &wal].map(|volume| volume.join("lost+found"));
+    for path in &others {
+        std::fs::create_dir_all(path).unwrap();
+    }
+    let member = || builder().data_dir(&data);
+    let with_wal = || member().flag("wal-dir", wal.display());
+    let missing = dir.path().join("missing").display().to_string();
+    let jwt = format!("jwt,pub-key={missing},priv-key={missing},sign-method=RS256");
+    let archive = format!("file://{}", dir.path().display());
+    let audit = dir.path().join("audit");
+    std::os::unix::fs::symlink(dir.path().join("missing/log"), &audit).unwrap();
+    // These fail before the WAL is moved, after it is opened, and after it is replayed.
+    for (builder, cause) in [
+        (
+            with_wal()
+                .flag("archive", archive)
+                .flag("archive-key-file", &missing),
+            "key file",
+        ),
+        (member().flag("auth-token", jwt), "JWT key"),
+        (with_wal().flag("audit-log", audit.display()), "audit"),
+    ] {
+        let error = builder.start_from_db(&db).unwrap_err().to_string();
+        assert!(error.contains(cause), "{error}");
+        assert_eq!(std::fs::read_dir(&data).unwrap().count(), 1, "{error}");
+    }
+
+    let open = Db::open(&db).unwrap();
+    open.put("color", "green").unwrap();
+    open.close().unwrap();
+    let server = with_wal().start_from_db(&db).unwrap();
+    server.wait_ready(TIMEOUT).unwrap();
+    assert_eq!(get(&restart(server).client(), "color").await, "green");
+    assert!(others.iter().all(|path| path.exists()));
+
+    // `start()` would not serve the imported data from these.
+    let elsewhere = builder().flag("wal-dir", wal.display());
+    for (builder, cause) in [
+        (member(), "nothing shows that a member has served"),
+        (elsewhere, "nothing shows that a member has served"),
+        (builder().data_dir(&db), "cannot share its directory"),
+    ] {
+        let error = builder.start_from_db(&db).unwrap_err().to_string();
+        assert!(
+            error.contains(cause) && !error.contains("start()"),
+            "{error}"
+        );
+    }
+}
+
 #[test]
 fn the_example_finds_its_data_on_three_members() {
     let dir = scratch();
