@@ -29,6 +29,7 @@ pub(crate) mod fuzzing;
 mod http_proxy;
 mod join;
 mod limits;
+mod passwords;
 mod proxy_variables;
 mod tls;
 mod traces;
@@ -324,25 +325,35 @@ impl Config {
     /// # Errors
     /// Returns a [`ConfigError`] if the configuration is invalid. Its `exit_code` is the process's exit status.
     pub fn parse(args: &[String], environment: &Environment) -> Result<Parsed, ConfigError> {
-        let (flags, mut warnings) = match sources::read(args, environment)? {
-            Request::Run(flags, warnings) => (*flags, warnings),
-            Request::Version(compat) => return Ok(Parsed::Print(version_text(compat))),
-            Request::Help => {
-                let mut command = Self::command_line().no_binary_name(true);
-                return Ok(Parsed::Print(command.render_long_help().to_string()));
-            }
-        };
-        let config = build::build(flags, environment.default_host, &mut warnings)?;
+        let (flags, mut warnings) =
+            match sources::read(args, environment).map_err(passwords::mask_error)? {
+                Request::Run(flags, warnings) => (*flags, warnings),
+                Request::Version(compat) => return Ok(Parsed::Print(version_text(compat))),
+                Request::Help => {
+                    let mut command = Self::command_line().no_binary_name(true);
+                    return Ok(Parsed::Print(command.render_long_help().to_string()));
+                }
+            };
+        let config = build::build(flags, environment.default_host, &mut warnings)
+            .map_err(passwords::mask_error)?;
         warnings.extend(proxy_variables::warning(
             &config.initial_cluster,
             environment,
         ));
+        let warnings = warnings.into_iter().map(passwords::mask_warning).collect();
         Ok(Parsed::Run(Box::new(Run { config, warnings })))
     }
 
     /// Every flag, and what is other than in etcd.
     pub(crate) fn command_line() -> clap::Command {
         Flags::command()
+    }
+
+    /// Whether the operator has set `--initial-cluster-state=existing`. `--join` only keeps a member from creating a
+    /// cluster, and does not vouch for the other members' data.
+    pub(crate) fn is_declared_existing(&self) -> bool {
+        let join = self.join.as_ref();
+        !self.initial_cluster_is_new && join.is_none_or(|join| join.is_declared_existing)
     }
 
     /// The newest release that the flags let this member run as.

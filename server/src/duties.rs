@@ -30,6 +30,7 @@ pub(crate) mod compactor;
 pub(crate) mod comparison;
 pub(crate) mod corruption;
 pub(crate) mod fork_check;
+pub(crate) mod join_check;
 pub(crate) mod lease_expiry;
 pub(crate) mod lease_keeper;
 pub(crate) mod limits_file;

@@ -20,7 +20,7 @@ use varve_telemetry::spans::Tracer;
 
 use crate::api::{Api, CoreProbe};
 use crate::config::{CompatVersion, Config};
-use crate::duties::{self, corruption, promotion, publish, versions};
+use crate::duties::{self, corruption, join_check, promotion, publish, versions};
 use crate::listen::console::{ConsoleHttp, Dial};
 use crate::listen::gateway::Gateway;
 use crate::listen::http::{HttpListener, Listener, Operations};
@@ -195,6 +195,10 @@ async fn serve(
         // their contents with each other.
         accept_peers(&core, (peer, peer_runtime), running, &mut tasks);
         tasks.duties.start(duties::at_start(&core));
+        if !running.is_new {
+            let check = join_check::run(Arc::clone(&core));
+            tasks.duties.start(vec![check.boxed()]);
+        }
         // A new member has nothing to compare.
         if core.config().corruption.initial && !running.is_new {
             corruption::initial(&core).await?;

@@ -58,12 +58,14 @@ pub(super) fn read(
             continue;
         };
         let arg = format!("--{}={value}", known.name);
+        // Without it, an empty member would create a cluster.
+        let is_mistyped_join = flag == "join" && value.contains("://");
         let problem = match Flags::default().set(&known.name, value) {
             _ if set.contains(known.name.as_str()) => {
                 Some(format!("--{} is already set", known.name))
             }
             Ok(()) => collision(flag, value, &set, &unused),
-            Err(error) if is_own || known::is_removed(flag) => Some(error),
+            Err(error) if is_own && !is_mistyped_join || known::is_removed(flag) => Some(error),
             Err(reason) => {
                 return Err(ConfigError::Invalid(format!(
                     "invalid value {value:?} for {name}: {reason}"

@@ -6,7 +6,7 @@ use varve_settings::{ConfigError, ProxyMode};
 use varve_syntax::Url;
 use varve_tls::directory;
 
-/// The files are read only by a member without data, so they can be deleted once it has joined.
+/// Only a member without data needs the files, so they can be deleted once it has joined.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct JoinConfig {
     /// Client URLs of the cluster.
@@ -16,6 +16,8 @@ pub(crate) struct JoinConfig {
     pub(crate) password_file: Option<PathBuf>,
     pub(crate) trusted_ca: Option<PathBuf>,
     pub(crate) certs_dir: Option<PathBuf>,
+    /// Whether `--initial-cluster-state=existing` is set too.
+    pub(crate) is_declared_existing: bool,
 }
 
 pub(super) fn read(flags: &Flags, has_discovery: bool) -> Result<Option<JoinConfig>, ConfigError> {
@@ -47,5 +49,6 @@ pub(super) fn read(flags: &Flags, has_discovery: bool) -> Result<Option<JoinConf
             .or_else(|| path(&flags.trusted_ca_file))
             .or_else(|| certs_dir.as_deref().map(directory::ca)),
         certs_dir,
+        is_declared_existing: !flags.initial_cluster_state(),
     }))
 }

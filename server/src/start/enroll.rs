@@ -27,6 +27,10 @@ use crate::peers::routes::Early;
 use crate::seeded::RecoveryBug;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+const WITHOUT_QUORUM: &str = "If this member has lost its data, it needs --auto-rejoin and the members' peer URLs in \
+    --initial-cluster. One of two voters needs those URLs and --initial-cluster-state=existing, even for its first start";
+const ONE_OF_TWO: &str = "this member is one of two voters, and its data directory is empty. If a volume is not mounted, \
+    mount it. If its data is lost and the other voter has the right data, restart it with --initial-cluster-state=existing";
 
 /// One start of a process.
 #[derive(Debug, Default)]
@@ -109,10 +113,18 @@ impl Enrollment {
         };
         let (mut roster, unconfirmed) = match network.block_on(Roster::fetch(config, api)) {
             Ok(roster) => (roster, None),
-            Err(setback) => match network.block_on(Roster::recall(config, api, &network.client)) {
-                Some(roster) => (roster, Some(setback)),
-                None => return Err(setback),
-            },
+            Err(setback) => {
+                let setback = match setback {
+                    Setback::Wait(cause) => Setback::Wait(format!("{cause}. {WITHOUT_QUORUM}")),
+                    stop @ Setback::Stop(_) => stop,
+                };
+                let may_proceed = config.auto_rejoin || config.is_declared_existing();
+                let recall = || network.block_on(Roster::recall(config, &network.client));
+                match may_proceed.then(recall).flatten() {
+                    Some(roster) => (roster, Some(setback)),
+                    None => return Err(setback),
+                }
+            }
         };
         let members: Vec<_> = roster.cluster.members().cloned().collect();
         let listed = network.block_on(listed_as(&members, &own_urls));
@@ -124,7 +136,10 @@ impl Enrollment {
             peers: roster.peers(own_id),
         };
         let step = next_step(config, &roster.cluster, listed.as_ref(), &traces);
-        if let Some(setback) = unconfirmed.filter(|_| needs_confirmation(&step, &roster)) {
+        if step == Step::Rejoin && roster.is_one_of_two(own_id) && !config.is_declared_existing() {
+            return Err(Setback::Wait(ONE_OF_TWO.to_owned()));
+        }
+        if let Some(setback) = unconfirmed.filter(|_| needs_confirmation(config, &step, &roster)) {
             return Err(setback);
         }
         let id = match step {
@@ -181,14 +196,13 @@ impl Enrollment {
 }
 
 /// Whether the step would be unsafe with an outdated member list. The others must not need a quorum, which they can restore.
-fn needs_confirmation(step: &Step, roster: &Roster) -> bool {
+fn needs_confirmation(config: &Config, step: &Step, roster: &Roster) -> bool {
     match step {
         // The recovery collects its own evidence.
         Step::Rejoin => false,
-        // One of two voters cannot have run without the other. Only a member that has caught up serves clients.
+        // One of two voters cannot have run without the other, unless it was forced. Only the operator can rule that out.
         Step::Start { id, .. } => {
-            let voters: Vec<_> = roster.cluster.voters().map(|voter| voter.id).collect();
-            roster.urls.is_empty() || voters.len() != 2 || !voters.contains(id)
+            !config.is_declared_existing() || !roster.is_one_of_two(Some(*id))
         }
         Step::Add | Step::Wait(_) | Step::Stop(..) => true,
     }

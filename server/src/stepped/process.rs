@@ -119,6 +119,7 @@ impl Process {
         let urls = Url::parse_list(&flags.join).map_err(StartError::Other)?;
         let join = (!urls.is_empty()).then(|| JoinConfig {
             urls,
+            is_declared_existing: !flags.initial_cluster_is_new,
             ..JoinConfig::default()
         });
         let config = Config {

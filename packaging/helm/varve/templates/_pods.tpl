@@ -46,7 +46,8 @@ securityContext:
 {{- define "varve.identityArgs" -}}
 {{- $ := first . -}}
 {{- $peers := list -}}
-{{- range until (int $.Values.members) -}}
+{{- /* A rejoin without a quorum needs a peer's URL. With replicas, no pod creates a cluster from this list. */ -}}
+{{- range until (include "varve.size" $ | int | min 2 | max $.Values.members | int) -}}
 {{- $name := printf "%s-%d" (include "varve.name" $) . -}}
 {{- $peers = append $peers (printf "%s=%s:2380" $name (include "varve.url" (list $ $name))) -}}
 {{- end -}}

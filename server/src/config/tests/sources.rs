@@ -232,3 +232,30 @@ fn debug_hides_passwords() {
         "{shown}"
     );
 }
+
+#[test]
+fn messages_hide_the_password_in_a_malformed_url() {
+    for url in [
+        "http://root:SEC@host",
+        "http://root:SEC/RET@host:1",
+        "http://root:SEC,RET@host:1",
+        "http://root:SEC@RET@host",
+        "root:SEC@host:1",
+    ] {
+        let flags = ["join", "listen-peer-urls", "archive"];
+        let errors = flags.map(|flag| parse(&[&format!("--{flag}={url}")]).unwrap_err());
+        let variables = ["ETCD_JOIN", "ETCD_LISTEN_PEER_URLS"].map(|name| {
+            let run = parse_with(&[], &env(&[(name, url)]));
+            run.map(|run| run.warnings)
+        });
+        let shown = format!("{errors:?} {variables:?}");
+        assert!(shown.contains("xxxxx@host"), "{shown}");
+        assert!(!shown.contains("SEC") && !shown.contains("RET"), "{shown}");
+    }
+}
+
+#[test]
+fn a_mistyped_url_in_the_join_variable_does_not_create_a_cluster() {
+    let error = parse_with(&[], &env(&[("ETCD_JOIN", "http://host")])).unwrap_err();
+    assert!(error.to_string().contains("for ETCD_JOIN"), "{error}");
+}

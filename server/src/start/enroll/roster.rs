@@ -36,7 +36,10 @@ impl Setback {
     pub(super) fn of_call(url: &str, error: &CallError) -> Self {
         let what = format!("{url}: {error}");
         match error {
-            CallError::Denied(_) => Self::stop(&what, advice::JOIN_CREDENTIALS),
+            CallError::Denied(_) => {
+                let rejoin = "--auto-rejoin needs no credentials with the members' peer URLs in --initial-cluster";
+                Self::stop(&format!("{what} ({rejoin})"), advice::JOIN_CREDENTIALS)
+            }
             CallError::Failed(_) => Self::Wait(what),
         }
     }
@@ -73,22 +76,9 @@ fn cluster(id: u64, members: Vec<etcdserverpb::Member>) -> Cluster {
 }
 
 impl Roster {
-    /// The current list, which needs a quorum.
-    pub(crate) async fn fetch(config: &Config, api: &dyn ClusterApi) -> Result<Self, Setback> {
-        Self::ask(config, api, true).await
-    }
-
-    /// A list that may be outdated, but needs no quorum. From a peer in `--initial-cluster`, it needs no credentials either.
-    pub(super) async fn recall(
-        config: &Config,
-        api: &dyn ClusterApi,
-        client: &PeerClient,
-    ) -> Option<Self> {
-        if let Ok(roster) = Self::ask(config, api, false).await {
-            return Some(roster);
-        }
-        let described = config.initial_cluster.members("").ok();
-        let described = described.filter(|_| config.auto_rejoin)?;
+    /// The list of a peer in `--initial-cluster`. It may be outdated, but needs neither a quorum nor credentials.
+    pub(super) async fn recall(config: &Config, client: &PeerClient) -> Option<Self> {
+        let described = config.initial_cluster.members("").ok()?;
         let others = described.iter().filter(|member| member.name != config.name);
         let urls = others.flat_map(|member| &member.peer_urls);
         let ask =
@@ -98,12 +88,8 @@ impl Roster {
         Some(Self { cluster, urls })
     }
 
-    /// Asks every URL. Those that respond must agree.
-    async fn ask(
-        config: &Config,
-        api: &dyn ClusterApi,
-        linearizable: bool,
-    ) -> Result<Self, Setback> {
+    /// The current list, which needs a quorum. Asks every URL, and those that respond must agree.
+    pub(crate) async fn fetch(config: &Config, api: &dyn ClusterApi) -> Result<Self, Setback> {
         let urls = config.join.iter().flat_map(|join| &join.urls);
         // All members can have the same list.
         let urls = urls.filter(|url| !config.advertise_client_urls.contains(url));
@@ -114,7 +100,7 @@ impl Roster {
                 advice::JOIN_URLS,
             ));
         }
-        let request = MemberListRequest { linearizable };
+        let request = MemberListRequest { linearizable: true };
         let ask = |url| call::<MemberListResponse>(api, url, Method::MemberList, request);
         let responses = join_all(urls.iter().map(String::as_str).map(ask)).await;
         let (mut lists, mut failures, mut denial) = (Vec::new(), Vec::new(), None);
@@ -150,6 +136,12 @@ impl Roster {
             cluster: first,
             urls: (lists.into_iter().map(|(url, _)| url).chain([first_url])).collect(),
         })
+    }
+
+    /// Whether `id` is one of exactly two voters.
+    pub(super) fn is_one_of_two(&self, id: Option<u64>) -> bool {
+        let voters = || self.cluster.voters();
+        voters().count() == 2 && voters().any(|voter| Some(voter.id) == id)
     }
 
     /// Adds a learner through `url`, and returns its ID.

@@ -143,7 +143,8 @@ fn joining_needs_the_root_password() {
     // A rejoin needs none.
     wipe(&mut group, 1);
     group.seats[1].flags.push("--auto-rejoin".to_owned());
-    group.start(1, &[0, 1], "new");
+    assert_fails(&mut group, 1, "peer URLs in --initial-cluster");
+    group.start(1, &[0, 1], "existing");
     assert_serves(&group, 1);
 }
 
@@ -193,18 +194,47 @@ fn a_member_is_not_added_without_one_running_cluster() {
 }
 
 #[test]
-fn a_member_that_the_quorum_needs_does_not_wait_for_one() {
+fn one_of_two_voters_starts_empty_only_with_the_state_existing() {
     let mut group = cluster(vec![binary()], &[]);
     let seat = joiner(&mut group, &[0]);
     let url = format!("--peer-urls={}", group.seats[seat].peer_url());
     group.ctl(&[0], &["member", "add", "m1", &url]);
     start(&mut group, seat);
+    wait_logged(&group, seat, "peer URLs in --initial-cluster");
+    group.seats[seat].kill();
+    group.start(seat, &[0, seat], "existing");
     assert_serves(&group, seat);
 
+    // Its volume may only be unmounted, and hold a forced cluster.
     wipe(&mut group, seat);
     group.seats[seat].flags.push("--auto-rejoin".to_owned());
+    group.start(seat, &[0, seat], "new");
+    wait_logged(
+        &group,
+        seat,
+        "restart it with --initial-cluster-state=existing",
+    );
+    group.seats[seat].kill();
+    assert!(!group.seats[seat].data_dir.join("member/wal").exists());
+    group.start(seat, &[0, seat], "existing");
+    assert_serves(&group, seat);
+}
+
+#[test]
+fn a_member_with_data_reports_that_its_founder_began_again() {
+    let mut group = cluster(vec![binary()], &[]);
+    let seat = joiner(&mut group, &[0]);
     start(&mut group, seat);
     assert_serves(&group, seat);
+    group.seats[seat].kill();
+    wipe(&mut group, 0);
+    start(&mut group, seat);
+    start(&mut group, 0);
+    wait_logged(
+        &group,
+        seat,
+        "same cluster ID, but does not list this member",
+    );
 }
 
 #[test]
