@@ -1,6 +1,6 @@
 //! The commands that accept a member's name instead of its ID.
 use varve_server::Server;
-use varve_testkit::{TIMEOUT, wait_for};
+use varve_testkit::{PEER_PORT, TIMEOUT, loopback_address, wait_for};
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
 
@@ -58,4 +58,14 @@ fn a_unique_name_selects_a_member_and_any_other_changes_nothing() {
     let leader = Ctl::at(&endpoint(&servers[0]));
     leader.good(&["member", "remove", &ids[2]]);
     assert!(leader.good(&["member", "remove", "west"]).contains(&ids[1]));
+}
+
+#[test]
+fn a_member_that_has_not_started_is_listed_after_an_unknown_hexadecimal_name() {
+    let server = start(builder());
+    let ctl = Ctl::at(&endpoint(&server));
+    let url = format!("--peer-urls=http://{}:{PEER_PORT}", loopback_address());
+    ctl.good(&["member", "add", "d", "--learner", &url]);
+    let run = ctl.run(&["member", "remove", "d"]);
+    assert!(run.err.contains("(not started)"), "{run:?}");
 }

@@ -40,7 +40,9 @@ pub(super) async fn resolve(
     if let Some(found) = find(&members, arg)? {
         return Ok(found);
     }
-    if id.is_err() && context.global.compat_version != Release::V35 {
+    // The name given to `member add` may be hexadecimal, and is unknown until that member starts.
+    let may_be_name = id.is_err() || members.iter().any(|member| member.name.is_empty());
+    if may_be_name && context.global.compat_version != Release::V35 {
         let known = members.iter().map(|member| match member.name.as_str() {
             "" => format!("{:x} (not started)", member.id),
             name => word(name),
