@@ -17,4 +17,7 @@ pub use rules::{
     unassessed_disks,
 };
 #[doc(hidden)]
-pub use rules::{PROMOTE_STANDBY, Program, is_misdirected, verify_identity};
+pub use rules::{
+    PROMOTE_STANDBY, Program, is_misdirected, is_quorum_loss_unproven, is_state_unknown,
+    note_quorum, usable_urls, verify_identity,
+};

@@ -5,6 +5,7 @@ mod identity;
 mod learners;
 mod members;
 mod placement;
+mod reach;
 mod storage;
 
 use std::time::Duration;
@@ -15,7 +16,8 @@ use super::metrics::Metrics;
 use super::reports::Space;
 use super::units::{size_per_second, time};
 pub use identity::{Program, is_misdirected, verify_identity};
-pub use members::PROMOTE_STANDBY;
+pub use members::{PROMOTE_STANDBY, is_quorum_loss_unproven};
+pub use reach::{is_state_unknown, note_quorum, usable_urls};
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]

@@ -27,6 +27,7 @@ pub(crate) struct Http {
     global: Global,
     /// Whether endpoints without a scheme are reached over TLS.
     prefers_tls: bool,
+    has_certificate: bool,
     tls: ClientTls,
     timeout: Duration,
     /// The outcome of logging in as `--user`, shared by all endpoints.
@@ -70,6 +71,7 @@ impl Http {
         Ok(Self {
             global: global.clone(),
             prefers_tls: files.is_some() || starts_secure,
+            has_certificate: files.is_some_and(|files| !files.cert.as_os_str().is_empty()),
             tls: tls.map_err(Failure::arguments)?,
             timeout: global.command_timeout,
             login: OnceCell::new(),
@@ -79,6 +81,21 @@ impl Http {
     /// Replaces `--command-timeout` for HTTP requests.
     pub(crate) fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
+    }
+
+    /// Whether all endpoints use TLS. Commands then avoid the plaintext URLs that members advertise.
+    pub(crate) fn requires_tls(&self) -> bool {
+        let endpoints = self.global.endpoints.iter();
+        let mut valid = endpoints.filter(|endpoint| endpoint.parse::<Endpoint>().is_ok());
+        valid.all(|endpoint| self.is_secure(endpoint))
+    }
+
+    fn is_secure(&self, endpoint: &str) -> bool {
+        match &*scheme(endpoint) {
+            "https" | "unixs" => true,
+            "http" if endpoint.contains("://") => false,
+            _ => self.prefers_tls,
+        }
     }
 
     /// Gets `path` from an endpoint without a token.
@@ -154,7 +171,7 @@ impl Http {
         }
         // Logging in needs quorum even if authentication is disabled, so wait until the server requires it.
         // With a client certificate, it would respond to the certificate's user instead of to --user.
-        if global.cert.is_none() && !self.login.initialized() {
+        if !self.has_certificate && !self.login.initialized() {
             match self.send(endpoint, path, None).await {
                 Err((Some(401 | 403), _)) => {}
                 outcome => return outcome,
@@ -227,14 +244,7 @@ impl Http {
         token: Option<&str>,
     ) -> Result<(StatusCode, Reply), Error> {
         let address = endpoint.parse::<Endpoint>()?.address();
-        let scheme = endpoint.split_once(':').map_or("", |(scheme, _)| scheme);
-        let scheme = scheme.to_ascii_lowercase();
-        let is_unix = matches!(&*scheme, "unix" | "unixs");
-        let is_secure = match &*scheme {
-            "https" | "unixs" => true,
-            "http" if endpoint.contains("://") => false,
-            _ => self.prefers_tls,
-        };
+        let is_unix = matches!(&*scheme(endpoint), "unix" | "unixs");
         let authority = if is_unix { "localhost" } else { &address };
         let mut request = Request::get(path).header(header::HOST, authority);
         if let Some(token) = token {
@@ -243,7 +253,11 @@ impl Http {
             token.set_sensitive(true);
             request = request.header(header::AUTHORIZATION, token);
         }
-        let scheme = if is_secure { "https" } else { "http" };
+        let scheme = if self.is_secure(endpoint) {
+            "https"
+        } else {
+            "http"
+        };
         let origin = format!("{scheme}://{authority}").parse()?;
         let socket = is_unix.then(|| address.into());
         let (response, certificates) =
@@ -257,6 +271,11 @@ impl Http {
         };
         Ok((response.status(), reply))
     }
+}
+
+fn scheme(endpoint: &str) -> String {
+    let scheme = endpoint.split_once(':').map_or("", |(scheme, _)| scheme);
+    scheme.to_ascii_lowercase()
 }
 
 fn describe(status: Option<u16>, reason: String) -> String {

@@ -1,7 +1,10 @@
-//! `varvectl doctor` with more than one cluster, and at a standby.
+//! `varvectl doctor` with more than one cluster, at a standby, and where the client URLs are unreachable.
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+
 use serde_json::json;
 use varve_server::Server;
-use varve_testkit::{PEER_PORT, TIMEOUT, loopback_address};
+use varve_testkit::{CLIENT_PORT, HttpRequest, PEER_PORT, TIMEOUT, loopback_address, wait_for};
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
 
@@ -116,4 +119,78 @@ fn a_standbys_operator_is_sent_to_the_promotion() {
             assert!(!text.contains(wrong), "{text}");
         }
     }
+}
+
+#[test]
+fn unreachable_client_urls_are_not_a_lost_quorum() {
+    let member = |name| {
+        let closed = format!("http://{}:{CLIENT_PORT}", loopback_address());
+        builder().name(name).flag("advertise-client-urls", closed)
+    };
+    let servers = Server::start_cluster(["a", "b", "c"].map(member)).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let run = |ctl: Ctl, command| ctl.run(&[command, "--dial-timeout=1m", "--command-timeout=1m"]);
+    let unchecked = "Member b could not be checked";
+    let doctor = run(at(&servers[..1]), "doctor");
+    assert!(
+        doctor.code == Some(1) && doctor.out.contains(unchecked),
+        "{doctor:?}"
+    );
+    for wrong in ["Quorum lost", "--force-new-cluster", "member remove"] {
+        assert!(!doctor.out.contains(wrong), "{doctor:?}");
+    }
+    let top = run(at(&servers[..1]), "top");
+    assert!(
+        top.out.contains("unknown") && !top.out.contains("down"),
+        "{top:?}"
+    );
+
+    let doctor = run(at(&servers), "doctor");
+    for text in [
+        "reachable: 3 of 3",
+        "3 members have the same data",
+        "Member b was checked at",
+    ] {
+        assert!(doctor.out.contains(text), "{doctor:?}");
+    }
+    // The console's timeouts are fixed.
+    wait_for("the console's verdict", || {
+        let page = HttpRequest::get("/console/").send(servers[0].client_addr().unwrap());
+        page.unwrap().text().contains(unchecked).then_some(())
+    });
+}
+
+#[test]
+fn a_dial_that_times_out_keeps_its_cause() {
+    let silent = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let advertised = format!("http://{}", silent.local_addr().unwrap());
+    let server = start(builder().flag("advertise-client-urls", advertised));
+    let run = Ctl::at(&endpoint(&server)).run(&["doctor", "--command-timeout=6s"]);
+    assert!(
+        run.out.contains("timed out during the HTTP/2 handshake"),
+        "{run:?}"
+    );
+}
+
+/// As with slow DNS, only the metrics arrive, and they show a leader.
+#[test]
+fn a_failed_connection_is_not_blamed_on_the_quorum() {
+    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let ctl = Ctl::at(&listener.local_addr().unwrap().to_string());
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            if head.first().is_some_and(|line| line.starts_with("GET")) {
+                drop(stream.write_all(b"HTTP/1.0 200 OK\r\n\r\netcd_server_has_leader 1\n"));
+            }
+        }
+    });
+    let run = ctl.run(&["doctor", "--command-timeout=3s"]);
+    assert!(
+        run.err.contains("failed to connect") && !run.out.contains("quorum"),
+        "{run:?}"
+    );
 }

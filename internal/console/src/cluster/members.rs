@@ -3,8 +3,11 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use varve_client::{Client, Error};
-use varve_diagnosis::{is_misdirected, name_of, verify_identity};
+use varve_client::{Client, Code, Error};
+use varve_diagnosis::{
+    Examined, is_quorum_loss_unproven, is_state_unknown, name_of, note_quorum, usable_urls,
+    verify_identity,
+};
 
 /// How long a member may take before its page is shown without it.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -25,10 +28,18 @@ impl Seen {
         name_of(&self.member)
     }
 
+    pub(crate) fn examined(&self) -> Examined<'_> {
+        Examined {
+            member: &self.member,
+            status: self.status.as_ref().map_err(String::as_str),
+            metrics: None,
+        }
+    }
+
     pub(crate) fn role(&self) -> &'static str {
         match &self.status {
             Err(_) if self.member.client_urls.is_empty() => "never started",
-            Err(why) if is_misdirected(why) => "unknown",
+            Err(why) if is_state_unknown(why) => "unknown",
             Err(_) => "unreachable",
             Ok(status) if status.leader == self.member.id => "leader",
             Ok(status) if status.is_learner => "learner",
@@ -38,7 +49,7 @@ impl Seen {
 }
 
 /// Looks at every member.
-pub(crate) async fn look(client: &Client) -> Result<Vec<Seen>, Error> {
+pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen>, Error> {
     let request = MemberListRequest {
         linearizable: false,
     };
@@ -54,7 +65,7 @@ pub(crate) async fn look(client: &Client) -> Result<Vec<Seen>, Error> {
             let is_here = here.is_some();
             let (status, took) = match here {
                 Some(status) => (status, took),
-                None => elsewhere(client, &member).await,
+                None => elsewhere(client, &member, requires_tls).await,
             };
             let status = status.and_then(|status| verify_identity(&member, cluster_id, status));
             Seen {
@@ -65,11 +76,34 @@ pub(crate) async fn look(client: &Client) -> Result<Vec<Seen>, Error> {
             }
         }
     });
-    Ok(join_all(looks).await)
+    let mut seen = join_all(looks).await;
+    let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
+    if is_quorum_loss_unproven(&examined) && has_quorum(client).await {
+        for seen in &mut seen {
+            if let Err(error) = &mut seen.status {
+                note_quorum(&seen.member, error);
+            }
+        }
+    }
+    Ok(seen)
 }
 
-async fn elsewhere(client: &Client, member: &Member) -> (Result<StatusResponse, String>, Duration) {
-    let Some(url) = member.client_urls.first() else {
+/// Servers check permissions after they have confirmed the quorum.
+async fn has_quorum(client: &Client) -> bool {
+    let error = Box::pin(client.get("health")).await.err();
+    error.is_none_or(|error| error.code() == Some(Code::PermissionDenied))
+}
+
+async fn elsewhere(
+    client: &Client,
+    member: &Member,
+    requires_tls: bool,
+) -> (Result<StatusResponse, String>, Duration) {
+    let urls = match usable_urls(member, requires_tls) {
+        Ok(urls) => urls,
+        Err(why) => return (Err(why), Duration::ZERO),
+    };
+    let Some(url) = urls.first() else {
         let why = "no client URLs published".to_owned();
         return (Err(why), Duration::ZERO);
     };

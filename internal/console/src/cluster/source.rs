@@ -38,6 +38,12 @@ pub trait Source: Send + Sync + 'static {
         let _ = token;
         Box::pin(async move { Err((501, format!("this console cannot query {url}{path}"))) })
     }
+
+    /// Whether the console reaches its member over TLS, and must therefore avoid other members' plaintext URLs.
+    #[doc(hidden)]
+    fn requires_tls(&self) -> bool {
+        false
+    }
 }
 
 /// A request that took longer than it should.

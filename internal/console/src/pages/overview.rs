@@ -51,15 +51,14 @@ struct Row {
 
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
-    let seen = members::look(&visit.client).await?;
+    let seen = members::look(&visit.client, site.requires_tls(visit)).await?;
     let metrics = join_all(seen.iter().map(|member| scrape(site, visit, member))).await;
     let examined: Vec<_> = seen
         .iter()
         .zip(&metrics)
         .map(|(seen, metrics)| Examined {
-            member: &seen.member,
-            status: seen.status.as_ref().map_err(String::as_str),
             metrics: metrics.as_ref(),
+            ..seen.examined()
         })
         .collect();
     let findings = findings(visit, &examined).await?;

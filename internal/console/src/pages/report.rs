@@ -5,8 +5,8 @@ use futures_util::future::{join, join_all, select_ok};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest};
-use varve_diagnosis::name_of;
 use varve_diagnosis::reports::key_bytes;
+use varve_diagnosis::{name_of, usable_urls};
 
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, plain};
@@ -90,7 +90,7 @@ pub(crate) async fn metrics(site: &Site, visit: &Visit) -> Result<String, Failur
 /// Another member's metrics, if it runs Varve and the user may read them.
 pub(crate) async fn metrics_of(site: &Site, visit: &Visit, member: &Member) -> Option<String> {
     member.client_urls.first()?;
-    fetch_from(site, member, "/varve/metrics", token(visit).ok()?)
+    fetch_from(site, visit, member, "/varve/metrics", token(visit).ok()?)
         .await
         .ok()
 }
@@ -98,6 +98,7 @@ pub(crate) async fn metrics_of(site: &Site, visit: &Visit, member: &Member) -> O
 /// Uses the first of the member's URLs that provides the report. It must have one.
 async fn fetch_from<T: DeserializeOwned>(
     site: &Site,
+    visit: &Visit,
     member: &Member,
     path: &str,
     token: Option<&str>,
@@ -105,7 +106,10 @@ async fn fetch_from<T: DeserializeOwned>(
     // Several members may advertise one URL.
     let separator = if path.contains('?') { '&' } else { '?' };
     let path = &format!("{path}{separator}member={:x}", member.id);
-    let urls = member.client_urls.iter();
+    let urls = match usable_urls(member, site.requires_tls(visit)) {
+        Ok(urls) => urls.into_iter(),
+        Err(why) => return parse(path, Err((502, why))),
+    };
     let first = select_ok(urls.map(|url| site.source.member_report(url, path, token)));
     let response = match timeout(MEMBER_TIMEOUT, first).await {
         Ok(response) => response.map(|(json, _)| json),
@@ -139,7 +143,7 @@ pub(crate) async fn gather<T: DeserializeOwned>(
     let remote = join_all(
         others
             .iter()
-            .map(|member| fetch_from::<T>(site, member, path, token)),
+            .map(|member| fetch_from::<T>(site, visit, member, path, token)),
     );
     let (local, remote) = join(fetch::<T>(site, visit, path), remote).await;
     let local = match local? {

@@ -2,6 +2,7 @@
 use std::collections::BTreeMap;
 
 use super::identity::{is_misdirected, misdirected};
+use super::reach::{is_state_unknown, out_of_reach, plain};
 use super::{Cluster, Examined, Finding};
 use crate::units::number;
 
@@ -32,6 +33,14 @@ pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
 pub(super) fn lacks_quorum(members: &[Examined<'_>]) -> bool {
     let (_, silent, spare) = count_voters(members);
     silent > spare || leaders(members) == [0]
+}
+
+/// Whether the only evidence of quorum loss is unreachable client URLs, as behind a port forward or with failing DNS.
+///
+/// The caller then tries a linearizable read, and applies [`note_quorum`](crate::note_quorum) if it succeeds.
+#[doc(hidden)]
+pub fn is_quorum_loss_unproven(members: &[Examined<'_>]) -> bool {
+    lacks_quorum(members) && leaders(members) != [0]
 }
 
 /// The number of voting members, how many are unreachable, and how many failures the cluster tolerates.
@@ -73,7 +82,9 @@ fn is_unreachable(member: &Examined<'_>) -> bool {
 
 /// Whether the request failed for a reason that says nothing about the member's health.
 fn is_unchecked(member: &Examined<'_>) -> bool {
-    is_untrusted(member) || rejects_credentials(member) || member.status.is_err_and(is_misdirected)
+    is_untrusted(member)
+        || rejects_credentials(member)
+        || member.status.is_err_and(is_state_unknown)
 }
 
 /// Whether nobody could ask it, which says nothing about the member.
@@ -98,17 +109,14 @@ fn rejects_credentials(member: &Examined<'_>) -> bool {
     error.is_some_and(|error| errors.contains(&error))
 }
 
-/// Without the frame that clients of gRPC put around the reason.
-fn plain(why: &str) -> &str {
-    let reason = why.rsplit_once("Error while dialing: ");
-    reason.map_or(why, |(_, reason)| reason.trim_end_matches('"'))
-}
-
 fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
     let why = member.status.err()?;
     if is_misdirected(why) {
         return misdirected(member);
+    }
+    if let Some(found) = out_of_reach(member) {
+        return Some(found);
     }
     if is_untrusted(member) {
         let found = Finding::note(

@@ -121,6 +121,10 @@ impl Source for Connection {
             body.map_err(|(status, reason)| (status.unwrap_or(BAD_GATEWAY), reason))
         })
     }
+
+    fn requires_tls(&self) -> bool {
+        self.reports.requires_tls()
+    }
 }
 
 impl Console {

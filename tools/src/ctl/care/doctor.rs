@@ -16,10 +16,10 @@ use varve_client::Client;
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
 use varve_diagnosis::{
     Examined, Finding, Metrics, PROMOTE_STANDBY, diagnose_with_space, lacks_quorum,
-    unassessed_disks,
+    unassessed_disks, usable_urls,
 };
 
-use super::survey;
+use super::survey::{self, Seen};
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
@@ -48,7 +48,9 @@ impl Doctor {
             let (client, list) = match survey::members(&client).await {
                 Ok(list) => (client.clone(), list),
                 Err(failure) if is_login_failure(&failure) => {
-                    log_in_elsewhere(&client, &anonymous).await.ok_or(failure)?
+                    log_in_elsewhere(&client, &anonymous, &http)
+                        .await
+                        .ok_or(failure)?
                 }
                 Err(failure) => return Err(failure),
             };
@@ -69,17 +71,12 @@ impl Doctor {
         let (client, seen) = match looked {
             Ok(found) => found,
             Err(failure) if !is_login_failure(&failure) => {
-                return report_without_members(context, &http, failure).await;
+                return report_without_members(context, &client, &http, failure).await;
             }
             Err(failure) if self.users == 0 => return Err(failure),
             Err(failure) => return report_without_login(context, &anonymous, failure).await,
         };
-        let examined = seen.iter().map(|seen| Examined {
-            member: &seen.member,
-            status: seen.status.as_ref().map_err(String::as_str),
-            metrics: seen.reply.is_ok().then_some(&seen.metrics),
-        });
-        let examined: Vec<_> = examined.collect();
+        let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
         let has_quorum = !lacks_quorum(&examined);
         let alarms = alarms(&client, &examined).await;
         let (space, space_findings) = match self.keys {
@@ -92,6 +89,7 @@ impl Doctor {
             space.as_ref(),
         ));
         findings.extend(servers.unchecked(&seen));
+        findings.extend(seen.iter().filter_map(bypassed));
         let mut report = Report::new(findings, &examined);
         match alarms {
             Ok(_) => {}
@@ -134,6 +132,18 @@ impl Doctor {
     }
 }
 
+fn bypassed(seen: &Seen) -> Option<Finding> {
+    let why = seen.bypassed.as_ref()?;
+    Some(Finding::note(
+        format!(
+            "Member {} was checked at {} instead of its client URL",
+            seen.name(),
+            seen.url
+        ),
+        format!("Clients here cannot use the member list: {why}."),
+    ))
+}
+
 fn mentions(failure: &Failure, text: &str) -> bool {
     failure.message.as_ref().is_some_and(|it| it.contains(text))
 }
@@ -146,14 +156,16 @@ fn is_login_failure(failure: &Failure) -> bool {
 async fn log_in_elsewhere(
     client: &Client,
     anonymous: &Client,
+    http: &Http,
 ) -> Option<(Client, MemberListResponse)> {
     let listed = survey::members(anonymous).await.unwrap_or_default();
     let mut urls = client.endpoints();
     urls.extend(
         listed
             .members
-            .into_iter()
-            .flat_map(|member| member.client_urls),
+            .iter()
+            .flat_map(|member| usable_urls(member, http.requires_tls()).unwrap_or_default())
+            .cloned(),
     );
     urls.sort();
     urls.dedup();
@@ -197,6 +209,7 @@ async fn alarms(client: &Client, members: &[Examined<'_>]) -> Result<Vec<AlarmMe
 /// Logging in needs quorum, so with `--user` only the metrics can show that it is lost.
 async fn report_without_members(
     context: &Context,
+    client: &Client,
     http: &Http,
     failure: Failure,
 ) -> Result<(), Failure> {
@@ -238,6 +251,10 @@ async fn report_without_members(
     let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
     let lacks_leader = !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0);
     let has_only_learners = has_learner && !has_voter;
+    // The connection failed, not the cluster. Its cause has been printed.
+    if client.unreachable().is_some() && !gauges.is_empty() && !lacks_leader {
+        return Err(failure);
+    }
     let summary = match (lacks_leader, has_only_learners) {
         (true, true) => {
             "Only learners responded, and they have no leader; the voters may still be serving"

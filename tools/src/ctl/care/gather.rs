@@ -9,8 +9,8 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, MemberListResponse};
 use varve_client::{Client, Code, Config, Endpoint, Error};
-use varve_diagnosis::name_of;
 use varve_diagnosis::reports::key_bytes;
+use varve_diagnosis::{name_of, usable_urls};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
@@ -159,7 +159,11 @@ impl<T: DeserializeOwned> Gathered<T> {
         // A member that has never started has no URL and no clients, and yields neither a report nor an error.
         let queries = members.iter().map(|member| async move {
             let mut errors = Vec::new();
-            for url in &member.client_urls {
+            let urls = usable_urls(member, http.requires_tls()).map_err(|error| {
+                let endpoint = member.client_urls.join(",");
+                vec![MemberError { endpoint, error }]
+            })?;
+            for url in urls {
                 let endpoint = url.clone();
                 match http.report::<T>(url, path).await {
                     Ok(report) => {

@@ -207,6 +207,7 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
     let p99 = |name: &str| metrics.quantile_bucket(name, 0.99, before).map(P99);
     let status = member.status.as_ref().ok();
     let role = match status {
+        None if member.is_state_unknown() => "unknown",
         None => "down",
         Some(status) if status.leader == member.member.id => "leader",
         Some(status) if status.is_learner => "learner",

@@ -5,6 +5,7 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+use varve_diagnosis::usable_urls;
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
@@ -29,18 +30,15 @@ impl<'a> Members<'a> {
         let client = client.clone().with_timeout(timeout);
         let list = member_list(&client).await.unwrap_or_default();
         let given = &context.global.endpoints;
-        let uses_tls = context.global.tls()?.is_some() || given.iter().any(|url| is_tls(url));
-        let advertised = other_urls(&list, given);
-        // Never send credentials in plain text if the user chose TLS.
-        let others = advertised.into_iter().filter(|url| {
-            (is_tls(url) || !uses_tls) && !given.iter().any(|known| address(known) == address(url))
-        });
+        let http = Http::new(&context.global)?.with_timeout(timeout);
+        let others = other_urls(&list, given, http.requires_tls()).into_iter();
+        let others = others.filter(|url| !given.iter().any(|known| address(known) == address(url)));
         Ok(Self {
             urls: given.iter().chain(others).cloned().collect(),
             given,
             cluster_id: list.header.map(|header| header.cluster_id),
             client,
-            http: Http::new(&context.global)?.with_timeout(timeout),
+            http,
         })
     }
 
@@ -73,13 +71,19 @@ impl<'a> Members<'a> {
 /// The client URLs of the members other than the one that responded.
 ///
 /// Behind a tunnel, a loopback URL leads to this host, where a cluster with the same configuration has the same IDs.
-fn other_urls<'a>(list: &'a MemberListResponse, given: &[String]) -> Vec<&'a String> {
+fn other_urls<'a>(
+    list: &'a MemberListResponse,
+    given: &[String],
+    requires_tls: bool,
+) -> Vec<&'a String> {
     let responder = list.header.as_ref().map(|header| header.member_id);
     let urls = |is_responder: bool| {
         let members = list.members.iter();
         members
             .filter(move |member| (Some(member.id) == responder) == is_responder)
-            .flat_map(|member| &member.client_urls)
+            .flat_map(move |member| {
+                usable_urls(member, requires_tls && !is_responder).unwrap_or_default()
+            })
     };
     let normalize = |url: &str| address(url).replace("localhost:", "127.0.0.1:");
     let is_local = |url: &str| {
@@ -92,10 +96,6 @@ fn other_urls<'a>(list: &'a MemberListResponse, given: &[String]) -> Vec<&'a Str
     urls(false)
         .filter(|url| is_on_this_host || !is_local(url))
         .collect()
-}
-
-fn is_tls(url: &str) -> bool {
-    url.starts_with("https:") || url.starts_with("unixs:")
 }
 
 fn address(url: &str) -> &str {
@@ -124,7 +124,13 @@ mod tests {
             header: Some(ResponseHeader::default()),
             members: (0..).zip(urls).map(member).collect(),
         };
-        assert_eq!(other_urls(&list, &["127.0.0.1:1".to_owned()]), urls[1..]);
-        assert_eq!(other_urls(&list, &["127.0.0.1:9".to_owned()]), urls[2..]);
+        assert_eq!(
+            other_urls(&list, &["127.0.0.1:1".to_owned()], false),
+            urls[1..]
+        );
+        assert_eq!(
+            other_urls(&list, &["127.0.0.1:9".to_owned()], false),
+            urls[2..]
+        );
     }
 }

@@ -1,4 +1,6 @@
 //! `--certs-dir` in the server, the embedded server, `varvectl` and `varve preflight`.
+use std::net::{SocketAddr, TcpListener};
+
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use varve_server::{Config, Environment, Parsed, Run, Server};
 use varve_testkit::TIMEOUT;
@@ -207,6 +209,8 @@ fn each_certificate_is_only_its_own_user() {
         assert!(error.contains(cause), "{line}: {error}");
     }
     ctl("get key --cert-name=root").unwrap();
+    let error = ctl("space --cert-name=root --user=root:wrong").unwrap_err();
+    assert!(error.contains("authentication failed"), "{error}");
 
     pki.certs("renew tls");
     let body = r#"{"name":"root","password":"secret"}"#;
@@ -352,4 +356,53 @@ fn unusable_settings_name_their_cause() {
     fs::create_dir_all(pki.path("default.etcd/member")).unwrap();
     let report = run_preflight(&pki, "--offline --certs-dir=one --advertise-host=127.0.0.1");
     assert!(report.contains("from default.etcd to a.etcd"), "{report}");
+}
+
+#[test]
+fn tls_clients_never_connect_to_an_advertised_plaintext_url() {
+    const REASON: &str = "only plaintext URLs";
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    pki.certs("create tls --member a=127.0.0.1 --member b=127.0.0.1 --client alice");
+    let plaintext = TcpListener::bind((loopback_address(), 0)).unwrap();
+    plaintext.set_nonblocking(true).unwrap();
+    let url = format!("http://{}", plaintext.local_addr().unwrap());
+    let builder = Server::builder().temporary().certs_dir(pki.path("tls"));
+    let second = builder.clone().name("b").flag("advertise-client-urls", url);
+    let cluster = Server::start_cluster([builder.name("a"), second]).unwrap();
+    for member in &cluster {
+        member.wait_ready(TIMEOUT).unwrap();
+    }
+    let first = cluster[0].client_addr().unwrap();
+    let flags =
+        format!("--endpoints={first} --certs-dir=tls --dial-timeout=60s --command-timeout=60s");
+    let start =
+        |name: &str, line: &str| pki.spawn(&program("varvectl"), name, &format!("{flags} {line}"));
+    let check = |what: &str, output: &str| {
+        assert!(plaintext.accept().is_err(), "{what} connected");
+        assert!(output.contains(REASON), "{what}: {output}");
+    };
+    for (name, line) in [
+        ("doctor", "doctor"),
+        ("top", "top --interval=10ms"),
+        ("load", "load --cluster"),
+    ] {
+        let mut command = start(name, line);
+        command.wait(TIMEOUT).unwrap();
+        check(name, &command.output());
+    }
+
+    let console = start("console", "console --listen=127.0.0.1:0");
+    let (address, root) = wait_for("the console's URL", || {
+        let output = console.output();
+        let (url, _) = output.split_once("http://")?.1.split_once('\n')?;
+        let (address, root) = url.split_once('/')?;
+        Some((address.parse::<SocketAddr>().ok()?, root.to_owned()))
+    });
+    for page in ["", "load"] {
+        let local = HttpRequest::get(&format!("/{root}console/{page}")).send(address);
+        check("varvectl console", &local.unwrap().text());
+        let request = format!("GET /console/{page} HTTP/1.0\r\nHost: {first}\r\n\r\n");
+        let built_in = pki.request(Some("alice"), (Ipv4Addr::LOCALHOST, first.port()), &request);
+        check("the built-in console", &built_in);
+    }
 }

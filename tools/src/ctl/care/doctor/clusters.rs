@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest};
-use varve_client::{Client, Code, Endpoint, Error};
-use varve_diagnosis::{Finding, Metrics, name_of};
+use varve_client::{Client, Code, Error};
+use varve_diagnosis::{Finding, Metrics, name_of, usable_urls};
 
-use crate::ctl::care::survey::Seen;
+use crate::ctl::care::survey::{Seen, address, proves_quorum};
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
@@ -139,12 +139,14 @@ impl Servers {
         }
         let mut probes = servers.add(probes).await;
 
-        // Credentials must not follow a plaintext URL if the user chose TLS.
-        let uses_tls = context.global.tls()?.is_some() || given.iter().any(|url| is_tls(url));
         let members = servers.views.iter().flat_map(|view| &view.members);
         let advertised = members
-            .filter_map(|member| member.client_urls.first())
-            .filter(|url| is_tls(url) || !uses_tls)
+            .filter_map(|member| {
+                usable_urls(member, http.requires_tls())
+                    .ok()?
+                    .first()
+                    .copied()
+            })
             .filter(is_new)
             .filter_map(|url| Probe::new(context, http, url, false).ok());
         let advertised = advertised.collect();
@@ -368,24 +370,13 @@ impl<'a> Probe<'a> {
 
     async fn recheck(&self, view: &mut View) {
         if view.identity.leader != 0 {
-            // Servers check permissions after they have confirmed the quorum.
             let read = self.request(async |client| client.get("health").await);
-            let error = read.await.err();
-            view.has_quorum = error.is_none_or(|it| it.code() == Some(Code::PermissionDenied));
+            view.has_quorum = proves_quorum(read.await.err());
         }
         let again = self.view().await.ok();
         let again = again.filter(|again| again.identity == view.identity);
         view.later_revision = again.map(|again| again.revision);
     }
-}
-
-fn address(url: &str) -> String {
-    url.parse::<Endpoint>()
-        .map_or_else(|_| url.to_owned(), |endpoint| endpoint.address())
-}
-
-fn is_tls(url: &str) -> bool {
-    url.starts_with("https:") || url.starts_with("unixs:")
 }
 
 #[cfg(test)]

@@ -20,12 +20,20 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, repo
         return;
     };
     let responses = join_all(voters.iter().map(|member| async move {
-        let endpoint = member.member.client_urls.first().map_or("", String::as_str);
-        let member = client.at(endpoint).map_err(|error| words(&error))?;
-        member
-            .hash_kv(HashKvRequest { revision })
-            .await
-            .map_err(|error| words(&error))
+        let client = client.at(&member.url).map_err(|error| words(&error))?;
+        let response = client.hash_kv(HashKvRequest { revision }).await;
+        let response = response.map_err(|error| words(&error))?;
+        // A load balancer can pick another member. A gRPC proxy lists itself without an ID.
+        match response
+            .header
+            .filter(|it| ![0, it.member_id].contains(&member.member.id))
+        {
+            Some(header) => Err(format!(
+                "{} led to member {:x}",
+                member.url, header.member_id
+            )),
+            None => Ok(response),
+        }
     }))
     .await;
 

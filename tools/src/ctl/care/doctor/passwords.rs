@@ -41,10 +41,8 @@ pub(super) async fn check(
         );
         users.truncate(limit);
     }
-    let checks = seen.iter().filter(|it| !it.is_misdirected()).map(|seen| {
-        let url = seen.member.client_urls.first().map_or("", String::as_str);
-        check_member(anonymous, seen.name(), url, &users)
-    });
+    let checks = seen.iter().filter(|it| !it.is_state_unknown());
+    let checks = checks.map(|seen| check_member(anonymous, seen.name(), &seen.url, &users));
     findings.extend(join_all(checks).await.into_iter().flatten());
     findings
 }

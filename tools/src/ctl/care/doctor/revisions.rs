@@ -45,7 +45,7 @@ pub(super) async fn check(client: &Client, http: &Http, seen: &[Seen]) -> Option
 }
 
 async fn sample(client: &Client, http: &Http, seen: &Seen) -> Option<Sample> {
-    let url = seen.member.client_urls.first()?;
+    let url = &seen.url;
     let client = client.at(url).ok()?;
     let status = async || {
         let status = client.status(StatusRequest {}).await.ok()?;

@@ -104,12 +104,9 @@ pub(super) async fn check(
 
 /// The reachable members, most up to date first, or else the endpoints of the flags.
 fn endpoints<'a>(context: &'a Context, seen: &'a [Seen]) -> Vec<&'a String> {
-    let reachable = seen.iter().filter_map(|it| {
-        Some((
-            it.status.as_ref().ok()?.raft_applied_index,
-            it.member.client_urls.first()?,
-        ))
-    });
+    let reachable = seen
+        .iter()
+        .filter_map(|it| Some((it.status.as_ref().ok()?.raft_applied_index, &it.url)));
     let mut reachable: Vec<_> = reachable.collect();
     if reachable.is_empty() {
         return context.global.endpoints.iter().collect();

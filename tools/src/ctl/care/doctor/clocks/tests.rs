@@ -13,6 +13,8 @@ fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
             name: "m1".to_owned(),
             ..Member::default()
         },
+        url: String::new(),
+        bypassed: None,
         status: Ok(StatusResponse::default()),
         answers_in: None,
         reply: Ok(Reply {

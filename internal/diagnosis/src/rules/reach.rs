@@ -1,0 +1,57 @@
+//! Which advertised client URLs a tool may use, and what it may conclude if they fail.
+use varve_proto::etcdserverpb::Member;
+
+use super::identity::is_misdirected;
+use super::{Examined, Finding};
+
+const ONLY_PLAINTEXT: &str = "it advertises only plaintext URLs, which a TLS client does not use";
+const DESPITE_QUORUM: &str =
+    "the cluster has a quorum, but this member's client URL is unreachable from here: ";
+
+/// The member's client URLs. With `requires_tls`, omits plaintext URLs, which would expose the user's credentials.
+///
+/// Fails if that leaves none. A member that has never started has none to begin with.
+#[doc(hidden)]
+pub fn usable_urls(member: &Member, requires_tls: bool) -> Result<Vec<&String>, String> {
+    let is_tls = |url: &str| url.starts_with("https:") || url.starts_with("unixs:");
+    let urls = member.client_urls.iter();
+    let urls: Vec<_> = urls.filter(|url| !requires_tls || is_tls(url)).collect();
+    if urls.is_empty() && !member.client_urls.is_empty() {
+        return Err(ONLY_PLAINTEXT.to_owned());
+    }
+    Ok(urls)
+}
+
+/// Rewrites a member's error after a linearizable read has disproved [`is_quorum_loss_unproven`](crate::is_quorum_loss_unproven).
+#[doc(hidden)]
+pub fn note_quorum(member: &Member, error: &mut String) {
+    if !member.client_urls.is_empty() && !is_state_unknown(error) {
+        *error = format!("{DESPITE_QUORUM}{}", plain(error));
+    }
+}
+
+/// Whether an error concerns the route to a member, which may be healthy.
+#[doc(hidden)]
+pub fn is_state_unknown(error: &str) -> bool {
+    is_misdirected(error) || is_out_of_reach(error)
+}
+
+fn is_out_of_reach(error: &str) -> bool {
+    error == ONLY_PLAINTEXT || error.starts_with(DESPITE_QUORUM)
+}
+
+/// The finding is bad, because the member may also be down.
+pub(super) fn out_of_reach(member: &Examined<'_>) -> Option<Finding> {
+    let why = member.status.err().filter(|why| is_out_of_reach(why))?;
+    let finding = Finding::bad(
+        format!("Member {} could not be checked", member.name()),
+        format!("Its health is unknown: {why}."),
+    );
+    Some(finding.step("Run varvectl doctor with an endpoint of each member, or check its --advertise-client-urls."))
+}
+
+/// Removes gRPC's wrapping from a connection error.
+pub(super) fn plain(why: &str) -> &str {
+    let reason = why.rsplit_once("Error while dialing: ");
+    reason.map_or(why, |(_, reason)| reason.trim_end_matches('"'))
+}
