@@ -30,7 +30,7 @@ mod stamp;
 #[cfg(test)]
 mod tests;
 
-/// Part of the format of checkpoints. A chunk's record takes about 4 KiB, which the first read of one of its pages loads.
+/// Part of the format of checkpoints. A chunk's record takes 1.2 KiB, which the first read of one of its pages loads.
 const CHUNK_PAGES: u64 = 256;
 const CHUNK_LEN: usize = 256;
 
@@ -113,6 +113,28 @@ impl Chunk {
         let others = bits.load(Relaxed) & !(1 << (page % 64));
         bits.store(others | u64::from(is_prefix) << (page % 64), Relaxed);
         self.values[slot].store(value, Relaxed);
+    }
+
+    /// Its pages below `pages` as a checkpoint stores them: one bit per page that has a prefix, and then the values.
+    fn encode(&self, pages: u64) -> Vec<u8> {
+        let mut bytes = vec![0; CHUNK_LEN / 8];
+        for (slot, page) in (0..CHUNK_LEN).zip(self.first_page..pages) {
+            bytes[slot / 8] |= u8::from(self.prefix(page).is_some()) << (slot % 8);
+            bytes.extend_from_slice(&self.value(page).to_le_bytes());
+        }
+        bytes
+    }
+
+    /// Pages after the end of `bytes` have no value.
+    fn decode(index: usize, bytes: &[u8]) -> Box<Self> {
+        let chunk = Self::new(index);
+        let (bits, values) = bytes.split_at_checked(CHUNK_LEN / 8).unwrap_or_default();
+        for (slot, value) in (0..CHUNK_LEN).zip(values.as_chunks().0) {
+            let is_prefix = bits[slot / 8] >> (slot % 8) & 1 == 1;
+            let page = chunk.first_page + slot as u64;
+            chunk.store(page, u32::from_le_bytes(*value), is_prefix);
+        }
+        chunk
     }
 
     /// The entries that restore its pages below `pages`.
@@ -209,8 +231,8 @@ impl Table {
             && let Some(unread) = &mut *unread
             && let Some(location) = unread.locations.get(index)
         {
-            let chunk = Chunk::new(index);
-            unread.log.read_at(*location, |entry| chunk.set(entry))?;
+            let bytes = unread.log.read_at(*location, |record| record.data())?;
+            let chunk = Chunk::decode(index, &bytes);
             for entry in unread.newer.remove(&index).unwrap_or_default() {
                 chunk.set(entry);
             }
@@ -303,6 +325,12 @@ impl Table {
     #[inline]
     pub(crate) fn preload(&self, page: u64) {
         std::hint::black_box(self.group_matches(page, 0, 0));
+    }
+
+    /// A chunk's pages below `pages`, as a checkpoint stores them.
+    fn encode(&self, index: usize, pages: u64) -> Result<Vec<u8>> {
+        let chunk = self.chunk(index)?;
+        Ok(chunk.map_or_else(Vec::new, |chunk| chunk.encode(pages)))
     }
 
     /// The entries that restore a chunk's pages below `pages`.

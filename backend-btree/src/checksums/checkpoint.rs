@@ -1,22 +1,22 @@
 //! Checkpoints in the checksum log, from which opening starts (`docs/formats/btree.md`).
 //!
-//! A checkpoint restates each changed chunk of the table as a record of ordinary entries, so a reader without checkpoints
-//! gets the same table. A map of the live pages follows, and then a directory of these records and of the unchanged chunks.
+//! A checkpoint has a compact copy of each changed chunk of the table, a map of the live pages, and then a directory of these
+//! records and of the unchanged chunks. A replay of the whole log skips all of that, so the earlier records must have the same table.
 use varve_backend::Result;
 
-use super::record::{ENTRY_LEN, Location, Record, Writer, field, word_of};
+use super::record::{Location, Record, Writer, field, word_of};
 use super::{CHUNK_PAGES, RunChecksum, Table, chunks_of, position};
 use crate::live::LivePages;
 
 const FIELD: u32 = 15;
 /// The first word of a record, which has its type and version.
-const DIRECTORY_2: u64 = 0x201;
+const DIRECTORY_3: u64 = 0x301;
 const PAGE_MAP_1: u64 = 0x102;
 
 /// Opening reads at least this much of the log after a checkpoint before another one is worth writing.
 pub(super) const MIN_TAIL_BYTES: u64 = 64 << 10;
-/// A checkpoint writes at most this many times the bytes that follow the previous one.
-const MAX_COST_FACTOR: u64 = 4;
+/// The log also grows by this much for each page that the next checkpoint has to store, which is nearly its cost.
+const TAIL_BYTES_PER_PAGE: u64 = 4;
 
 /// The contents of a directory record.
 pub(super) struct Directory {
@@ -28,7 +28,7 @@ impl Directory {
     /// `None` for any other record.
     pub(super) fn decode(record: &Record<'_>) -> Option<Self> {
         let mut words = record.entries().map_while(|entry| word_of(FIELD, entry));
-        words.next().filter(|word| *word == DIRECTORY_2)?;
+        words.next().filter(|word| *word == DIRECTORY_3)?;
         let mut locations = std::iter::from_fn(|| {
             let (offset, header) = (words.next()?, words.next()?);
             Some(Location { offset, header })
@@ -73,7 +73,7 @@ impl Checkpoint {
         for index in 0..chunk_count(pages) {
             chunks.push(match previous.and_then(|old| old.unchanged(index)) {
                 Some(location) => location,
-                None => writer.record(table.entries(index, pages)?)?,
+                None => writer.data(&table.encode(index, pages)?)?,
             });
         }
         let fields = |word| field(FIELD, word);
@@ -81,7 +81,7 @@ impl Checkpoint {
         let page_map = writer.record(words.map(fields))?;
         let locations = std::iter::once(&page_map).chain(&chunks);
         let words = locations.flat_map(|location| [location.offset, location.header]);
-        let directory = writer.record(std::iter::once(DIRECTORY_2).chain(words).map(fields))?;
+        let directory = writer.record(std::iter::once(DIRECTORY_3).chain(words).map(fields))?;
         Ok(Self::new(directory.offset, writer.offset, &chunks))
     }
 
@@ -101,9 +101,8 @@ impl Checkpoint {
         let tail = end - self.end;
         tail > MIN_TAIL_BYTES && {
             let changed = (0..chunk_count(pages)).filter(|index| self.unchanged(*index).is_none());
-            // The directory and the page map take less than an entry per 32 pages.
-            let entries = changed.count() as u64 * CHUNK_PAGES + pages / 32;
-            tail * MAX_COST_FACTOR > entries * ENTRY_LEN as u64
+            // Every checkpoint has a directory and a page map, which grow with the file.
+            tail > TAIL_BYTES_PER_PAGE * (changed.count() as u64 * CHUNK_PAGES + pages / 32)
         }
     }
 }
@@ -120,8 +119,8 @@ fn encode_page_map(words: &[u64]) -> impl Iterator<Item = u64> {
 }
 
 /// The first `len` words of a page map. `None` for any other record.
-pub(super) fn decode_page_map(entries: &[RunChecksum], len: usize) -> Option<Vec<u64>> {
-    let mut stored = entries.iter().map_while(|entry| word_of(FIELD, *entry));
+pub(super) fn decode_page_map(record: &Record<'_>, len: usize) -> Option<Vec<u64>> {
+    let mut stored = record.entries().map_while(|entry| word_of(FIELD, entry));
     stored.next().filter(|word| *word == PAGE_MAP_1)?;
     let mut words = Vec::with_capacity(len + 64);
     while words.len() < len

@@ -407,14 +407,12 @@ impl ChecksumFile {
         let temporary = temporary(&self.path);
         let opened = self.open(&temporary, OpenOptions::create_truncate());
         let written = opened.and_then(|log| {
-            let (mut writer, mut checkpoint) = (Writer::at(&log, 0), None);
-            if let Some(previous) = space {
-                checkpoint = Some(Checkpoint::write(&mut writer, None, previous.parts())?);
-            } else {
-                for index in chunks {
-                    writer.record(table.entries(index, pages)?)?;
-                }
+            let mut writer = Writer::at(&log, 0);
+            for index in chunks {
+                writer.record(table.entries(index, pages)?)?;
             }
+            let write = |of: Previous<'_>| Checkpoint::write(&mut writer, None, of.parts());
+            let checkpoint = space.map(write).transpose()?;
             let summary = space.into_iter().flat_map(|of| of.summary.entries());
             let copy = self.meta_copy.into_iter().flat_map(MetaCopy::entries);
             let entries = stamp::entries(stamp.as_ref()).chain(summary).chain(copy);

@@ -18,6 +18,12 @@ pub(super) const ENTRY_LEN: usize = 16;
 const RECORD_ENTRIES: usize = 4096;
 const READ_BYTES: usize = 32 << 10;
 
+/// The middle of an entry whose other bytes are data. To releases without such entries, it is a run after the end of any
+/// file, which they ignore.
+const DATA_MARK: [u8; 2] = [0xff; 2];
+/// The bytes on each side of the mark.
+const HALF_LEN: usize = 7;
+
 pub(super) const REMEDY: &str = "to accept the data without verifying it, delete that file";
 pub(super) const END: &str = "the end of the file";
 const TRUNCATED: &str = "a truncated record";
@@ -37,6 +43,10 @@ pub(super) fn word_of(number: u32, (run, found): RunChecksum) -> Option<u64> {
     (run.len == 0 && found == number).then_some(run.start)
 }
 
+fn is_data(entry: &[u8; ENTRY_LEN]) -> bool {
+    entry[HALF_LEN..].starts_with(&DATA_MARK)
+}
+
 /// Identifies a record. The header keeps another record at the same offset from passing for it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Location {
@@ -51,8 +61,12 @@ pub(super) struct LogFile {
 }
 
 impl LogFile {
-    /// Passes the entries of a record to `each`.
-    pub(super) fn read_at(&self, location: Location, each: impl FnMut(RunChecksum)) -> Result<()> {
+    /// Reads one record.
+    pub(super) fn read_at<T>(
+        &self,
+        location: Location,
+        decode: impl FnOnce(Record<'_>) -> T,
+    ) -> Result<T> {
         let wrong = |found: &str| {
             let found = format!("{found}; {REMEDY}");
             let expected = "the record that its checkpoint refers to";
@@ -64,8 +78,7 @@ impl LogFile {
         if !reader.buffer.starts_with(&expected) {
             return Err(wrong("another record"));
         }
-        reader.next()?.map_err(wrong)?.entries().for_each(each);
-        Ok(())
+        reader.next()?.map(decode).map_err(wrong)
     }
 
     pub(super) fn error(&self, op: &'static str) -> impl Fn(io::Error) -> Error {
@@ -84,6 +97,7 @@ pub(super) struct Record<'a> {
 }
 
 impl Record<'_> {
+    /// All entries but those with data.
     pub(super) fn entries(&self) -> impl Iterator<Item = RunChecksum> {
         let decode = |&[start @ .., l0, l1, l2, l3, c0, c1, c2, c3]: &[u8; ENTRY_LEN]| {
             let run = Run {
@@ -92,7 +106,18 @@ impl Record<'_> {
             };
             (run, u32::from_le_bytes([c0, c1, c2, c3]))
         };
-        self.entries.iter().map(decode)
+        let others = self.entries.iter().filter(|entry| !is_data(entry));
+        others.map(decode)
+    }
+
+    /// The bytes of [`Writer::data`], padded with zeros.
+    pub(super) fn data(&self) -> Vec<u8> {
+        let mut data = Vec::with_capacity(self.entries.len() * 2 * HALF_LEN);
+        for entry in self.entries.iter().filter(|entry| is_data(entry)) {
+            data.extend_from_slice(&entry[..HALF_LEN]);
+            data.extend_from_slice(&entry[ENTRY_LEN - HALF_LEN..]);
+        }
+        data
     }
 }
 
@@ -190,6 +215,19 @@ impl<'a> Writer<'a> {
         entries: impl Iterator<Item = RunChecksum>,
     ) -> Result<Location> {
         self.encode(entries);
+        self.write(0)
+    }
+
+    /// Writes one record without a token, which has no effect on a replay.
+    pub(super) fn data(&mut self, data: &[u8]) -> Result<Location> {
+        self.encode(std::iter::empty());
+        for piece in data.chunks(2 * HALF_LEN) {
+            let mut padded = [0; 2 * HALF_LEN];
+            padded[..piece.len()].copy_from_slice(piece);
+            self.buffer.extend_from_slice(&padded[..HALF_LEN]);
+            self.buffer.extend_from_slice(&DATA_MARK);
+            self.buffer.extend_from_slice(&padded[HALF_LEN..]);
+        }
         self.write(0)
     }
 

@@ -6,7 +6,7 @@ use varve_backend::bbolt::{Meta, NO_FREELIST};
 
 use super::RunChecksum;
 use super::checkpoint::decode_page_map;
-use super::record::{Location, LogFile, field, word_of};
+use super::record::{Location, LogFile, Record, field, word_of};
 use crate::freelist::Run;
 use crate::live::LivePages;
 use crate::slack::Slack;
@@ -132,11 +132,10 @@ impl StoredSpace {
 
     /// `None` if the page map is unreadable or does not lead to the summary.
     pub(crate) fn read(&self) -> Option<LivePages> {
-        let (summary, mut entries) = (&self.summary, Vec::new());
-        let read = self.log.read_at(self.page_map, |entry| entries.push(entry));
-        read.ok()?;
+        let summary = &self.summary;
         let len = usize::try_from(summary.high_water.div_ceil(64)).ok()?;
-        let words = decode_page_map(&entries, len)?;
+        let decode = |record: Record<'_>| decode_page_map(&record, len);
+        let words = self.log.read_at(self.page_map, decode).ok()??;
         let live = LivePages::restore(words, &self.changes);
         let is_valid = live.count() == summary.live_pages
             && live.end() <= summary.high_water

@@ -1,10 +1,27 @@
-//! Cached group checksums apply only to the node that they were computed from.
-use super::Table;
+//! Chunks survive encoding, and cached group checksums apply only to the node that they were computed from.
 use super::groups::GROUPS;
+use super::{Chunk, Table};
 use crate::freelist::Run;
 
 fn write_page(table: &Table, start: u64, checksum: u32) {
     table.set((Run { start, len: 1 }, checksum), start + 1);
+}
+
+#[test]
+fn an_encoded_chunk_keeps_its_checksums_and_prefixes_below_the_end_of_the_file() {
+    let chunk = Chunk::new(1);
+    for (page, value) in (256..512).zip(0..) {
+        chunk.store(page, value * 0x0101_0101, page % 3 == 0);
+    }
+    for pages in [256, 257, 300, 512, 1000] {
+        let decoded = Chunk::decode(1, &chunk.encode(pages));
+        for page in 256..512 {
+            let expected = (page < pages).then(|| (chunk.value(page), chunk.prefix(page)));
+            let found = (decoded.value(page), decoded.prefix(page));
+            assert_eq!(found, expected.unwrap_or_default());
+        }
+    }
+    assert_eq!(Chunk::decode(1, &[0xff; 31]).entries(512).count(), 0);
 }
 
 #[test]

@@ -113,7 +113,7 @@ fn opening_after_a_crash_needs_neither_the_tree_nor_the_table() {
     // The log before the checkpoint, and one of the checkpoint's middle chunks.
     let checkpoint = newest_meta(&fs).1;
     fs.spoil(SUMS.as_ref(), 20).unwrap();
-    fs.spoil(SUMS.as_ref(), checkpoint - 40_000).unwrap();
+    fs.spoil(SUMS.as_ref(), checkpoint - 10_000).unwrap();
     let before = fs.op_count();
     let db = open(&fs).unwrap();
     assert!(
@@ -208,7 +208,7 @@ fn a_flipped_bit_in_the_log_is_reported_or_harmless() {
         fs.read(SUMS.as_ref()).unwrap().len() as u64,
         newest_meta(&fs).1,
     );
-    let chunks = (checkpoint - 70_000..checkpoint).step_by(17_000);
+    let chunks = (checkpoint - 21_000..checkpoint).step_by(5_000);
     let page_map = [checkpoint - 16, checkpoint - 32];
     for at in chunks.chain(page_map).chain((checkpoint..len).step_by(211)) {
         let fs = copy(&fs);
@@ -287,6 +287,44 @@ fn closing_gives_an_older_log_its_first_checkpoint() {
     let before = fs.op_count();
     open(&fs).unwrap().close().unwrap();
     assert_eq!(fs.op_count(), before);
+}
+
+/// The table that release 0.2 gets. It knows only runs, and the four fields of a meta page's copy.
+fn replay_like_release_0_2(mut log: &[u8], pages: usize) -> Vec<u64> {
+    let mut table = vec![0; pages];
+    while !log.is_empty() {
+        let body;
+        (body, log) = log[8..].split_at(usize::try_from(word(log, 0) & 0xffff_ffff).unwrap());
+        for entry in body[8..].chunks(16) {
+            let (start, len) = (word(entry, 0), word(entry, 8) & 0xffff_ffff);
+            let checksum = word(entry, 8) >> 32;
+            let is_copy = len == 0 && checksum < 4;
+            assert!(!is_copy || word(body, 0) != 0, "a field outside a commit");
+            for page in start..start.saturating_add(len).min(pages as u64) {
+                table[usize::try_from(page).unwrap()] = if page == start { checksum } else { 0 };
+            }
+        }
+    }
+    table
+}
+
+#[test]
+fn release_0_2_finds_every_checksum_in_a_log_with_checkpoints() {
+    let appended = loaded(SimFs::new());
+    let rewritten = copy(&appended);
+    rewritten.remove_file(SUMS.as_ref()).unwrap();
+    for fs in [appended, rewritten] {
+        let db = BtreeEngine::open_standalone(fs.shared(), "/db", small_pages()).unwrap();
+        db.commit(&revisions(ROWS, ROWS + 1, 440)).unwrap();
+        assert!(newest_meta(&fs).1 > 16 * ROWS);
+        let pages = usize::try_from(db.sizes().total_bytes / 512).unwrap();
+        let table = replay_like_release_0_2(&fs.read(SUMS.as_ref()).unwrap(), pages);
+        let file = fs.read("/db".as_ref()).unwrap();
+        // The first four pages are from the empty file.
+        for (page, (bytes, checksum)) in file.chunks(512).zip(table).enumerate().skip(4) {
+            assert_eq!(u64::from(crc32fast::hash(bytes)), checksum, "page {page}");
+        }
+    }
 }
 
 #[test]

@@ -77,7 +77,7 @@ fn a_first_get_loads_few_checksums() {
     let before = bytes_read();
     assert!(snapshot.get(KEY, &revision(ROWS)).unwrap().is_some());
     let bytes = bytes_read() - before;
-    assert!((2 << 10..10 << 10).contains(&bytes), "{bytes}");
+    assert!((1 << 10..3 << 10).contains(&bytes), "{bytes}");
 }
 
 #[test]

@@ -366,9 +366,12 @@ fn corrupt_checksums_are_not_replaced_unnoticed() {
     let fixture = Fixture::new(EngineKind::Btree);
     let (db, sums) = (fixture.open(), Path::new(PATH).join("db.sums"));
     let expected = fill(&db);
-    fixture.disk.spoil(&sums, 20).unwrap();
+    // The second record is the checkpoint's copy of the first, and the one that opening reads.
+    let log = fixture.disk.read(&sums).unwrap();
+    let second = 8 + u64::from(u32::from_le_bytes(*log.first_chunk().unwrap()));
+    fixture.disk.spoil(&sums, second + 20).unwrap();
     let copy = image(&fixture);
-    copy.disk.spoil(&sums, 20).unwrap();
+    copy.disk.spoil(&sums, second + 20).unwrap();
     assert!(db.verify().unwrap_err().is_corruption());
     for read_only in [false, true, false] {
         let error = copy.options().read_only(read_only).open(PATH).unwrap_err();
