@@ -95,7 +95,7 @@ impl Manifest {
         }
         self.binding.encode(&mut out);
         varint::put(&mut out, self.tree.generation);
-        self.tree.root.encode(&mut out);
+        self.tree.root.encode(None, &mut out);
         self.tree.space.encode(&mut out);
         varint::put(&mut out, self.tree.end_bytes);
         for records in [&self.leases, &self.dead, &self.journal] {
@@ -118,7 +118,7 @@ impl Manifest {
             binding: Binding::decode(input)?,
             tree: SavedTree {
                 generation: bounded(input)?,
-                root: Arc::new(Page::decode(input)?),
+                root: Arc::new(Page::decode(None, input)?),
                 space: Extent::decode(input)?,
                 end_bytes: input.number()?,
             },

@@ -349,7 +349,7 @@ fn closing_replaces_a_file_that_was_found_corrupt() {
             store.read().range(&RangeOptions::prefix("")).unwrap();
         } else {
             // Only a checkpoint reads this record.
-            file.write_all_at(&[0xff], tree.space.start * 128).unwrap();
+            file.write_all_at(&[0xff], tree.space.start * 64).unwrap();
             for _ in 0..64 {
                 store.write().put(key(1), "".into(), 0).unwrap();
             }
@@ -371,7 +371,7 @@ fn a_range_deletion_continues_after_an_unreadable_leaf() {
     }
     txn.end();
     let middle = index_of(&disk).len().midpoint(8 << 10);
-    disk.spoil("/db.index".as_ref(), middle as u64 / 128 * 128)
+    disk.spoil("/db.index".as_ref(), middle as u64 / 64 * 64)
         .unwrap();
     let pager = Arc::clone(store.core().writer.lock().index.pager());
     assert_eq!(store.write().delete_prefix("k").unwrap(), 1500);

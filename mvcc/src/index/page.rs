@@ -7,7 +7,7 @@ use super::span::Span;
 use crate::varint::{self, Input};
 
 /// Space is allocated in multiples of this.
-pub(super) const UNIT: u64 = 128;
+pub(super) const UNIT: u64 = 64;
 
 /// More levels than a tree of half-full nodes can have on any disk.
 pub(super) const MAX_DEPTH: usize = 24;
@@ -71,48 +71,81 @@ pub(crate) struct Page {
     pub span: Span,
 }
 
+/// The number of a page's fields after its extent.
+const FIELDS: usize = 11;
+
 impl Page {
-    pub(crate) fn encode(&self, out: &mut Vec<u8>) {
-        self.extent.encode(out);
-        varint::put(out, self.birth);
-        out.push(self.height);
-        varint::put_len(out, self.counts.keys);
-        varint::put_len(out, self.counts.live);
-        varint::put(out, self.weight);
+    /// Those that most often differ between siblings are first, which keeps the mask short.
+    fn fields(&self) -> [i64; FIELDS] {
         let span = self.span;
         let due = if span.due == Span::NEVER {
             -1
         } else {
             span.due
         };
-        let (versions, revisions) = (
-            [span.min_version, span.max_version],
-            [span.oldest, span.flipped, span.written, due],
-        );
-        for number in revisions.into_iter().chain(versions) {
-            varint::put_signed(out, number);
+        [
+            self.weight.cast_signed(),
+            span.oldest,
+            span.flipped,
+            span.written,
+            due,
+            (self.counts.keys as u64).cast_signed(),
+            (self.counts.live as u64).cast_signed(),
+            span.min_version,
+            span.max_version,
+            self.birth.cast_signed(),
+            self.height.into(),
+        ]
+    }
+
+    /// Appends the extent, a mask of the fields that differ from the `previous` sibling's or from 0, and the differences.
+    pub(crate) fn encode(&self, previous: Option<&Self>, out: &mut Vec<u8>) {
+        self.extent.encode(out);
+        let (new, old) = (self.fields(), previous.map_or([0; FIELDS], Self::fields));
+        let changed = (0..FIELDS).filter(|at| new[*at] != old[*at]);
+        varint::put(out, changed.clone().map(|at| 1 << at).sum());
+        for at in changed {
+            varint::put_signed(out, new[at].wrapping_sub(old[at]));
         }
     }
 
-    pub(crate) fn decode(input: &mut Input<'_>) -> Option<Self> {
+    pub(crate) fn decode(previous: Option<&Self>, input: &mut Input<'_>) -> Option<Self> {
+        let extent = Extent::decode(input)?;
+        let mask = input.number().filter(|mask| *mask < 1 << FIELDS)?;
+        let mut fields = previous.map_or([0; FIELDS], Self::fields);
+        for at in (0..FIELDS).filter(|at| mask >> at & 1 == 1) {
+            fields[at] = fields[at].wrapping_add(input.signed()?);
+        }
+        let [
+            weight,
+            oldest,
+            flipped,
+            written,
+            due,
+            keys,
+            live,
+            min_version,
+            max_version,
+            birth,
+            height,
+        ] = fields;
+        let below = |number: i64, limit: u64| u64::try_from(number).ok().filter(|n| *n < limit);
         let page = Self {
-            extent: Extent::decode(input)?,
-            birth: bounded(input)?,
-            height: input.fitting()?,
+            extent,
+            birth: below(birth, MAX_NUMBER)?,
+            height: height.try_into().ok()?,
             counts: Counts {
-                keys: bounded(input)?.try_into().ok()?,
-                live: input.fitting()?,
+                keys: below(keys, MAX_NUMBER)?.try_into().ok()?,
+                live: live.try_into().ok()?,
             },
-            weight: input.number().filter(|weight| *weight < MAX_NUMBER << 8)?,
+            weight: below(weight, MAX_NUMBER << 8)?,
             span: Span {
-                oldest: input.signed()?,
-                flipped: input.signed()?,
-                written: input.signed()?,
-                due: Some(input.signed()?)
-                    .filter(|due| *due >= 0)
-                    .unwrap_or(Span::NEVER),
-                min_version: input.signed()?,
-                max_version: input.signed()?,
+                oldest,
+                flipped,
+                written,
+                due: if due < 0 { Span::NEVER } else { due },
+                min_version,
+                max_version,
             },
         };
         let is_valid =

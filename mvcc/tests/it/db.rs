@@ -5,6 +5,7 @@ mod any_index;
 mod any_key;
 mod any_log;
 mod cold;
+mod cold_pages;
 mod collections;
 mod compression;
 mod copy_on_write;

@@ -147,7 +147,7 @@ impl Ledger {
     /// Writes bytes that are not a node. They stay until [`keep_records`](Self::keep_records) omits them.
     pub(crate) fn write_record(&mut self, pager: &Pager, bytes: &[u8]) -> io::Result<Extent> {
         let mut output = self.output(pager)?;
-        let extent = output.add(bytes)?;
+        let extent = output.add(bytes, 1)?;
         output.finish()?;
         self.records.push(extent);
         Ok(extent)

@@ -46,17 +46,23 @@ impl<'a> Output<'a> {
         }
     }
 
-    pub(in crate::index) fn add(&mut self, bytes: &[u8]) -> io::Result<Extent> {
+    /// `group` is the number of consecutive extents, including this one, that should share pages.
+    pub(in crate::index) fn add(&mut self, bytes: &[u8], group: usize) -> io::Result<Extent> {
         let len = u32::try_from(bytes.len()).map_err(io::Error::other)?;
         let padded = u64::from(len).next_multiple_of(UNIT);
+        let end_bytes = self.space.end_bytes();
         let extent = Extent {
-            start: self.space.allocate(padded / UNIT),
+            start: self.space.allocate(padded / UNIT, group as u64),
             len,
             checksum: crc32c::crc32c(bytes),
         };
         self.allocated.push(extent);
         let offset = extent.start * UNIT;
-        if offset != self.offset + self.buffer.len() as u64 || self.buffer.len() >= BUFFER_BYTES {
+        if self.buffer_end() == end_bytes {
+            // A gap before an appended extent is free, and filling it saves a write.
+            self.buffer.extend((end_bytes..offset).map(|_| 0));
+        }
+        if offset != self.buffer_end() || self.buffer.len() >= BUFFER_BYTES {
             self.write()?;
             self.offset = offset;
         }
@@ -64,6 +70,10 @@ impl<'a> Output<'a> {
         let padding = u64::from(len)..padded;
         self.buffer.extend(padding.map(|_| 0));
         Ok(extent)
+    }
+
+    fn buffer_end(&self) -> u64 {
+        self.offset + self.buffer.len() as u64
     }
 
     fn write(&mut self) -> io::Result<()> {

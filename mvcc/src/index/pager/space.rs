@@ -12,6 +12,11 @@ mod tests;
 pub(crate) const SLOT_BYTES: u64 = 4096;
 const HEADER_UNITS: u64 = 2 * SLOT_BYTES / UNIT;
 
+/// The units of a page of the page cache, which is the least that a read loads.
+const PAGE_UNITS: u64 = 4096 / UNIT;
+/// At most this much stays free at the end of a page, so that an extent spans one page less.
+const MAX_GAP_UNITS: u64 = PAGE_UNITS / 8;
+
 #[derive(Clone, Debug)]
 pub(super) struct Space {
     /// A bit is set if its unit is in use.
@@ -27,6 +32,17 @@ pub(super) struct Space {
 
 fn word_of(unit: u64) -> usize {
     usize::try_from(unit / 64).unwrap_or(usize::MAX)
+}
+
+/// Where to append `count` units to a file that ends at `end`.
+fn append_at(end: u64, count: u64) -> u64 {
+    let next_page = end.next_multiple_of(PAGE_UNITS);
+    let saves_page = (end % PAGE_UNITS + count).div_ceil(PAGE_UNITS) > count.div_ceil(PAGE_UNITS);
+    if saves_page && next_page - end <= MAX_GAP_UNITS {
+        next_page
+    } else {
+        end
+    }
 }
 
 impl Space {
@@ -50,9 +66,18 @@ impl Space {
         self.used * UNIT
     }
 
-    /// Returns the first of `count` units.
-    pub(super) fn allocate(&mut self, count: u64) -> u64 {
-        let start = self.find_hole(count).unwrap_or(self.end);
+    /// Returns the first of `count` units. The extent is one of `group` extents that should share pages, so it
+    /// follows the previous one in its hole, or skips the holes that are smaller than both the group and a page.
+    pub(super) fn allocate(&mut self, count: u64, group: u64) -> u64 {
+        let hole = if self.used_after(self.cursor, count) == self.cursor + count {
+            Some(self.cursor)
+        } else {
+            self.find_hole(count.saturating_mul(group).min(PAGE_UNITS).max(count))
+        };
+        if let Some(start) = hole {
+            self.cursor = start + count;
+        }
+        let start = hole.unwrap_or_else(|| append_at(self.end, count));
         self.occupy(start..start + count);
         start
     }
@@ -61,9 +86,8 @@ impl Space {
         let mut from = self.cursor;
         while count < self.too_long {
             let start = self.next(from..self.end, false);
-            from = self.next(start..self.end.min(start + count), true);
+            from = self.used_after(start, count);
             if from == start + count {
-                self.cursor = from;
                 return Some(start);
             }
             if from == self.end {
@@ -71,6 +95,11 @@ impl Space {
             }
         }
         None
+    }
+
+    /// The first of `count` units from `start` that is used or at the end of the file, or else the unit after them.
+    fn used_after(&self, start: u64, count: u64) -> u64 {
+        self.next(start..self.end.min(start + count), true)
     }
 
     /// The first unit of `units` that is used or free, or else the end of `units`.

@@ -40,9 +40,9 @@ pub(super) fn encode_inner(
     out: &mut Vec<u8>,
 ) -> (Counts, u64) {
     keys.encode(out);
-    let (mut counts, mut weight) = (Counts::default(), 0);
+    let (mut counts, mut weight, mut previous) = (Counts::default(), 0, None);
     for page in children {
-        page.encode(out);
+        page.encode(previous.replace(&**page), out);
         counts.keys += page.counts.keys;
         counts.live += page.counts.live;
         weight += page.weight;
@@ -83,15 +83,16 @@ impl<V: Value> Node<V> {
         } else {
             let keys = Keys::decode(&mut input, MAX_CHILDREN - 1)?;
             let mut children = Vec::with_capacity(keys.len() + 1);
-            let mut left = page.counts.keys;
+            let (mut left, mut previous) = (page.counts.keys, None);
             for _ in 0..=keys.len() {
-                let child = Page::decode(&mut input)?;
+                let child = Page::decode(previous.as_ref(), &mut input)?;
                 left = left.checked_sub(child.counts.keys)?;
                 let fits =
                     child.height + 1 == page.height && child.span.written <= page.span.written;
                 if !fits || child.counts.keys == 0 {
                     return None;
                 }
+                previous = Some(child.clone());
                 children.push(Child::stored(Arc::new(child)));
             }
             Self::Inner(Inner {

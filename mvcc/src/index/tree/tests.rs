@@ -282,7 +282,7 @@ proptest! {
         remove(&mut tree, model.into_keys());
         spill(&mut tree, 0, 0);
         pager.ledger().collect(&pager);
-        prop_assert_eq!(pager.ledger().used_bytes(), (8 << 10) + 128);
+        prop_assert_eq!(pager.ledger().used_bytes(), (8 << 10) + 64);
     }
 }
 

@@ -35,14 +35,14 @@ fn file_of(mut data: &[u8]) -> Vec<u8> {
         let checksum = crc32c::crc32c(&record).to_le_bytes();
         extents.push(
             [
-                &number(file.len() / 128)[..],
+                &number(file.len() / 64)[..],
                 &number(record.len()),
                 &checksum,
             ]
             .concat(),
         );
         file.extend(record);
-        file.resize(file.len().next_multiple_of(128), 0);
+        file.resize(file.len().next_multiple_of(64), 0);
     }
     let mut slot = [b"VARVEIDX\x01\x00", &extents.pop().unwrap_or_default()[..]].concat();
     slot.resize(60, 0);

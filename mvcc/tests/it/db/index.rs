@@ -327,19 +327,20 @@ fn valid_records() -> Vec<u8> {
             b'e',
         ]
     };
-    let page = |record, height, keys: u8, oldest: u8, newest: u8| {
+    let page = |record, height: u8, keys: u8, oldest: u8, newest: u8| {
         let revisions = [2 * oldest, 2 * newest, 2 * newest, 1];
         [
-            &[EXTENT, record, 1, height, keys, keys, 18 * keys][..],
+            &[EXTENT, record, 0xff, 0x0f, 36 * keys][..],
             &revisions,
-            &[2, 2],
+            &[2 * keys, 2 * keys, 2, 2, 2, 2 * height],
         ]
         .concat()
     };
     let inner = [
         vec![1, 1, 0, b'b'],
         page(0, 0, 1, 2, 2),
-        page(1, 0, 1, 3, 3),
+        // Three revisions are greater by one.
+        vec![EXTENT, 1, 0b1110, 2, 2, 2],
     ]
     .concat();
     let manifest = [
@@ -347,13 +348,13 @@ fn valid_records() -> Vec<u8> {
         TOKEN,
         &[1],
         &page(2, 1, 2, 2, 3),
-        &[EXTENT, 3, 0x80, 67, 0, 0, 0],
+        &[EXTENT, 3, 0xc0, 65, 0, 0, 0],
     ];
     let records = [
         leaf(b'a', 2),
         leaf(b'b', 3),
         inner,
-        vec![67],
+        vec![0x83, 1],
         manifest.concat(),
     ];
     let framed = records.map(|record| [vec![u8::try_from(record.len()).unwrap()], record].concat());

@@ -7,7 +7,7 @@ fn allocations_never_overlap_and_the_file_stays_level() {
     for _ in 0..200 {
         while held.len() < 200 {
             let count = rng.u64(1..150);
-            let start = space.allocate(count);
+            let start = space.allocate(count, rng.u64(1..4));
             let units = start..start + count;
             assert!(start >= HEADER_UNITS);
             assert!(held.iter().all(|o| o.end <= start || units.end <= o.start));
@@ -29,4 +29,32 @@ fn allocations_never_overlap_and_the_file_stays_level() {
     }
     space.rewind();
     assert_eq!(space.end, HEADER_UNITS);
+}
+
+#[test]
+fn a_small_gap_keeps_an_extent_from_spanning_another_page() {
+    for (end, count, start) in [
+        (128, 9, 128),
+        (184, 8, 184),
+        (184, 9, 192),
+        (183, 10, 183),
+        (190, 66, 190),
+        (190, 67, 192),
+    ] {
+        assert_eq!(append_at(end, count), start, "{count} units at {end}");
+    }
+}
+
+#[test]
+fn a_group_skips_small_holes_and_fills_a_large_one() {
+    let mut space = Space::new();
+    space.occupy(128..384);
+    [130..140, 150..214, 220..280]
+        .into_iter()
+        .for_each(|hole| space.release(hole));
+    space.rewind();
+    assert_eq!(space.clone().allocate(4, 2), 130);
+    let starts = [16, 16, 16, 16, 16].map(|count| space.allocate(count, 100));
+    assert_eq!(starts, [150, 166, 182, 198, 384]);
+    assert_eq!(space.allocate(16, 1), 220);
 }
