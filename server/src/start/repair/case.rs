@@ -158,6 +158,7 @@ impl Repair<'_> {
                 auto_rejoin: config.auto_rejoin,
                 force_new_cluster: is_forced,
                 founds_cluster: config.initial_cluster_is_new,
+                is_declared_existing: config.is_declared_existing(),
             },
             peers: self.peers_of(&found),
             found,

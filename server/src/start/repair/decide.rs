@@ -175,7 +175,7 @@ impl Evidence {
         };
         if self.any(is_known) {
             // With the state `new`, etcd refuses too. A volume that is not mounted yet could hold a forced cluster.
-            return match self.partner().filter(|_| !flags.founds_cluster) {
+            return match self.partner().filter(|_| flags.is_declared_existing) {
                 _ if !flags.auto_rejoin => Plan::Start,
                 Some((_, peer)) if peer.log == Match::Unreported => Plan::Start,
                 Some((at, peer)) if !peer.has_failed => Plan::Fetch(at),
@@ -249,7 +249,7 @@ impl Evidence {
             return Plan::Stop(Reason::Removed);
         }
         let etcd_starts = self.local.log == Log::Shortened
-            || self.local.log == Log::Missing && !self.flags.founds_cluster;
+            || self.local.log == Log::Missing && self.flags.is_declared_existing;
         if etcd_starts && self.local.is_one_of_two && self.flags.auto_repair {
             let may_improve = match self.partner() {
                 Some((_, peer)) if peer.standing == Some(Standing::Disputed) => {

@@ -33,6 +33,8 @@ pub(crate) struct Flags {
     pub(crate) force_new_cluster: bool,
     /// `--initial-cluster-state=new`.
     pub(crate) founds_cluster: bool,
+    /// An explicit `--initial-cluster-state=existing`. With `--join` alone, neither is set.
+    pub(crate) is_declared_existing: bool,
 }
 
 /// What this start, and the ones before it, have tried and learned.

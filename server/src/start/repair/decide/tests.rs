@@ -38,11 +38,14 @@ fn all<T>(make: impl Fn(&mut Digits) -> T) -> Vec<T> {
 
 fn members() -> Vec<(Flags, Local)> {
     let mut members = all(|d| {
+        let (founds_cluster, is_declared_existing) =
+            d.pick(&[(true, false), (false, true), (false, false)]);
         let flags = Flags {
             auto_repair: d.pick(&BOOLS),
             auto_rejoin: d.pick(&BOOLS),
             force_new_cluster: d.pick(&BOOLS),
-            founds_cluster: d.pick(&BOOLS),
+            founds_cluster,
+            is_declared_existing,
         };
         let local = Local {
             finding: d.pick(&[
@@ -308,7 +311,8 @@ fn follows_the_rules(e: &Evidence, plan: Plan) -> bool {
                 && has_partner
                 && peer.is_partner
                 && !peer.has_failed
-                && (may_replace || has_no_data && flags.auto_rejoin && !flags.founds_cluster)
+                && (flags.is_declared_existing || local.log == Log::Shortened)
+                && (may_replace || has_no_data && flags.auto_rejoin)
         }
         Plan::MoveLog | Plan::ReadArchive | Plan::RestoreArchive => false,
         Plan::Adopt => has_log && local.database == Db::Edited && !e.progress.has_disk_error,
@@ -461,6 +465,7 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
                 auto_rejoin: true,
                 force_new_cluster: false,
                 founds_cluster: true,
+                is_declared_existing: false,
             },
             local: Local {
                 finding,
