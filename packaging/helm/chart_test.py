@@ -1,8 +1,9 @@
 #!/usr/bin/env python3
 """Tests the Helm chart: packaging/helm/chart_test.py BIN_DIR [Manifests] [Lifecycle]
 
-Needs root and `.ci/install kubernetes helm`. Manifests uses a real API server. Lifecycle adds the real StatefulSet and
-Job controllers, and runs their pods with fake_node.py. After a failure, the logs stay in the directory that is printed.
+Needs root and `.ci/install kubernetes apiserver helm`. Manifests uses a real API server. Lifecycle adds the real
+StatefulSet and Job controllers, and runs their pods with fake_node.py. After a failure, the logs stay in the directory
+that is printed.
 """
 
 import json
@@ -593,7 +594,7 @@ class Lifecycle(Release):
 def run_isolated() -> int:
     """Runs this script in private namespaces, with none of the caller's Kubernetes or proxy settings."""
     work = tempfile.mkdtemp(prefix="varve-chart-")
-    env = {name: os.environ[name] for name in ("VARVE_HELM", "VARVE_CRDS")}
+    env = {name: os.environ[name] for name in ("VARVE_HELM", "VARVE_CRDS", "VARVE_KUBERNETES_APISERVER")}
     env |= {"PATH": f"{os.environ['VARVE_KUBERNETES']}:{os.environ['PATH']}", "VARVE_CHART_WORK": work}
     env |= {"HOME": work, "KUBECONFIG": f"{work}/kubeconfig"}
     isolate = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
@@ -612,6 +613,7 @@ if __name__ == "__main__":
         sys.exit(run_isolated())
     run("ip", "link", "set", "lo", "up")
     Release.binaries = Path(sys.argv[1]).resolve()
-    Release.api = ControlPlane(Release.binaries, Path(os.environ["VARVE_CHART_WORK"]))
+    lifecycle = {name.partition(".")[0] for name in sys.argv[2:]} != {"Manifests"}
+    Release.api = ControlPlane(Release.binaries, Path(os.environ["VARVE_CHART_WORK"]), for_controllers=lifecycle)
     with closing(Release.api):
         unittest.main(argv=[sys.argv[0], *sys.argv[2:]], defaultTest=["Manifests", "Lifecycle"], verbosity=2)

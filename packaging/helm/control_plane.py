@@ -3,6 +3,7 @@
 import base64
 import json
 import os
+import re
 import ssl
 import subprocess
 import time
@@ -40,8 +41,12 @@ def wait_for(what: str, condition: Callable[[], object]) -> None:
     raise TimeoutError(f"timed out waiting for {what}") from cause
 
 
+def controller_manager_version() -> str:
+    return str(re.findall(r"\d+\.\d+", run("kube-controller-manager", "--version"))[0])
+
+
 class ControlPlane:
-    def __init__(self, binaries: Path, work: Path) -> None:
+    def __init__(self, binaries: Path, work: Path, *, for_controllers: bool) -> None:
         self.work = work
         self.processes: list[subprocess.Popen[bytes]] = []
         pki = work / "pki"
@@ -57,7 +62,9 @@ class ControlPlane:
         Path(os.environ["KUBECONFIG"]).write_text(json.dumps(config))
         self.spawn(binaries / "varve", f"--data-dir={work}/store", "--unsafe-no-fsync")
         self.spawn(
-            "kube-apiserver",
+            os.environ["VARVE_KUBERNETES_APISERVER"],
+            # Kubernetes supports a controller manager that is at most one minor version older than the API server.
+            *([f"--emulated-version={controller_manager_version()}"] if for_controllers else []),
             *["--etcd-servers=http://127.0.0.1:2379", "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1"],
             *["--endpoint-reconciler-type=none", "--service-cluster-ip-range=10.96.0.0/16"],
             *[f"--tls-cert-file={pki}/api.crt", f"--tls-private-key-file={pki}/api.key"],

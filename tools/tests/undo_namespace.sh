@@ -3,7 +3,8 @@
 # commands in docs/guide/src/undo.md. It takes several minutes and is not part of CI.
 #
 # Usage, as root: tools/tests/undo_namespace.sh
-# PATH needs varve, varvectl, kube-apiserver, kube-controller-manager, kubectl, openssl and ip.
+# PATH needs varve, varvectl, kube-controller-manager, kubectl, openssl and ip. The API server is
+# VARVE_KUBERNETES_APISERVER or kube-apiserver. It emulates the controller manager's version, which can be older.
 set -euo pipefail
 if [ "${1:-}" != isolated ]; then
     exec unshare --net "$0" isolated
@@ -35,7 +36,9 @@ kind: EncryptionConfiguration
 resources: [{resources: [secrets],
   providers: [{aescbc: {keys: [{name: key, secret: "$(openssl rand -base64 32)"}]}}]}]
 END
-kube-apiserver --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --advertise-address 127.0.0.1 \
+version=$(kube-controller-manager --version | grep -oE '[0-9]+\.[0-9]+' | sed -n 1p)
+"${VARVE_KUBERNETES_APISERVER:-kube-apiserver}" --emulated-version "$version" \
+    --etcd-servers http://127.0.0.1:2379 --bind-address 127.0.0.1 --advertise-address 127.0.0.1 \
     --endpoint-reconciler-type none --cert-dir certificates --service-cluster-ip-range 10.96.0.0/16 \
     --token-auth-file tokens.csv --service-account-issuer https://localhost --service-account-key-file accounts.key \
     --service-account-signing-key-file accounts.key --encryption-provider-config encryption.yaml \

@@ -22,6 +22,7 @@ mod given_up;
 pub(crate) mod group;
 mod in_turn;
 mod join;
+mod kubernetes;
 mod load;
 mod lost_entries;
 mod membership;

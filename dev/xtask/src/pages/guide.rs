@@ -29,6 +29,9 @@ const PAGES: &str = "docs/guide/src";
 /// Variables that name directories of programs: a genuine etcd, and Kubernetes.
 const FURTHER_PROGRAMS: [&str; 2] = ["VARVE_ETCD_DIR", "VARVE_KUBERNETES"];
 
+/// Names an API server that takes precedence over the one in `VARVE_KUBERNETES`.
+const API_SERVER: &str = "VARVE_KUBERNETES_APISERVER";
+
 /// The client ports of the servers and proxies that the pages start.
 const CLIENT_PORTS: [u16; 4] = [2379, 2479, 2579, 23790];
 
@@ -79,10 +82,12 @@ pub(super) fn check(root: &Path, target: &Path, only: Option<&str>) -> Result<St
 
 /// Where the session looks for programs: what was built, what the environment names, then the system.
 fn search_path(target: &Path) -> Result<OsString> {
+    let api_server = std::env::var_os(API_SERVER).map(PathBuf::from);
     let further = FURTHER_PROGRAMS.iter().filter_map(std::env::var_os);
     let system = std::env::var_os("PATH").unwrap_or_default();
     let all = [target.join("debug")]
         .into_iter()
+        .chain(api_server.and_then(|file| file.parent().map(Path::to_path_buf)))
         .chain(further.map(PathBuf::from))
         .chain(std::env::split_paths(&system));
     std::env::join_paths(all).context("a directory's name has a colon")

@@ -1,72 +1,15 @@
 //! A real API server uses only the standby, and outlives the loss of the primary.
 use std::collections::BTreeMap;
-use std::process::Command;
 
 use parking_lot::Mutex;
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_testkit::{Process, TIMEOUT, loopback_address, required_path};
 
 use super::{join, primary, promote};
 use crate::client::{Client, block_on, get, put, revision};
 use crate::cluster::group::{Group, varve, wait_for};
+use crate::cluster::kubernetes::ApiServer;
 
 const WRITERS: usize = 4;
-
-struct ApiServer {
-    process: Process,
-    flags: Vec<String>,
-}
-
-impl ApiServer {
-    fn start(group: &Group, seat: usize) -> Self {
-        let (dir, address) = (group.dir.path(), loopback_address());
-        let key = rcgen::KeyPair::generate().unwrap();
-        std::fs::write(
-            dir.join("accounts.key"),
-            [key.serialize_pem(), key.public_key_pem()].concat(),
-        )
-        .unwrap();
-        std::fs::write(
-            dir.join("tokens.csv"),
-            "secret,admin,admin,system:masters\n",
-        )
-        .unwrap();
-        let flags = format!(
-            "--etcd-servers={} --bind-address={address} --advertise-address={address} --endpoint-reconciler-type=none \
-             --cert-dir=certificates --service-cluster-ip-range=10.96.0.0/16 --token-auth-file=tokens.csv \
-             --service-account-issuer=https://localhost --service-account-key-file=accounts.key \
-             --service-account-signing-key-file=accounts.key",
-            group.seats[seat].client_url()
-        );
-        let mut command = Command::new(required_path("VARVE_KUBERNETES").join("kube-apiserver"));
-        command.current_dir(dir).args(flags.split(' '));
-        Self {
-            process: Process::spawn(&mut command, dir.join("apiserver.log")).unwrap(),
-            flags: vec![
-                format!("--server=https://{address}:6443"),
-                format!("--cache-dir={}", dir.join("cache").display()),
-            ],
-        }
-    }
-
-    /// Runs kubectl until it succeeds and prints `text`.
-    #[track_caller]
-    fn await_output(&mut self, line: &str, text: &str) {
-        let mut command = Command::new(required_path("VARVE_KUBERNETES").join("kubectl"));
-        command.args([
-            "--kubeconfig=/dev/null",
-            "--token=secret",
-            "--insecure-skip-tls-verify",
-            "--request-timeout=20s",
-        ]);
-        command.args(&self.flags).args(line.split(' '));
-        let prints = |_: &Process| {
-            let output = command.output().unwrap();
-            output.status.success() && String::from_utf8_lossy(&output.stdout).contains(text)
-        };
-        self.process.wait_until(TIMEOUT * 2, prints).unwrap();
-    }
-}
 
 /// Kills the voters under load. Returns the acknowledged keys by revision, and a revision that the standby has served.
 fn kill_under_load(group: &mut Group, standby: usize) -> (BTreeMap<i64, String>, i64) {
@@ -101,12 +44,12 @@ fn kill_under_load(group: &mut Group, standby: usize) -> (BTreeMap<i64, String>,
 }
 
 #[test]
-#[ignore = "needs Kubernetes (VARVE_KUBERNETES)"]
+#[ignore = "needs Kubernetes (VARVE_KUBERNETES, VARVE_KUBERNETES_APISERVER)"]
 fn an_api_server_on_a_learner_recovers_after_a_promotion() {
     let mut group = primary(vec![varve("3.6"); 3], &[]);
     let standby = group.add_seat(varve("3.6"));
     join(&mut group, standby, &[0, 1, 2]);
-    let mut api = ApiServer::start(&group, standby);
+    let mut api = ApiServer::start(&group, standby, &[]);
     api.await_output("get --raw /readyz", "ok");
     api.await_output("create configmap before", "created");
 
