@@ -306,7 +306,7 @@ class Manifests(Release):
         self.rejects("TLS on or off", tls={"source": "none"})
         self.rejects("installed cluster", restore=["restore"], clusterToken="2")
         without_lookups = self.helm("template", "--kube-version=1.34.0", members=1)
-        with self.assertRaisesRegex(CommandError, "updates to statefulset spec"):
+        with self.assertRaisesRegex(CommandError, r"spec\.volumeClaimTemplates: .*field is immutable"):
             self.kubectl("apply", "--dry-run=server", "-f-", stdin=without_lookups)
         [template] = json.loads(self.kubectl("get", "statefulset/db", "-ojson"))["spec"]["volumeClaimTemplates"]
         self.helm("uninstall")
