@@ -28,8 +28,16 @@ pub(super) fn prepare(files: &Files, db: &Path) -> Result<(), StartError> {
         }
         &dir.wal
     } else {
+        let paths = [&dir.snap, &dir.default_wal(), &member];
+        // The new member would replace the link, whose volume may only be unmounted.
+        if let Some(link) = paths.iter().find(|path| path.is_symlink()) {
+            return Err(StartError::Other(format!(
+                "{} is a symbolic link; to use another volume, set data_dir() or the flag wal-dir to it",
+                link.display()
+            )));
+        }
         let mut is_empty = true;
-        for path in [&dir.snap, &dir.default_wal(), &member] {
+        for path in paths {
             if is_empty && fs.exists(path).map_err(unusable(path))? {
                 is_empty = fs.read_dir(path).map_err(unusable(path))?.is_empty();
                 if is_empty {

@@ -205,3 +205,20 @@ fn the_example_finds_its_data_on_three_members() {
     let stdout = run(Command::new(varve_testkit::example("db_to_cluster")).arg("tls"));
     assert_eq!(stdout, "a has the data\nb has the data\nc has the data\n");
 }
+
+#[test]
+fn an_import_does_not_replace_a_symbolic_link() {
+    let dir = scratch();
+    let [db, volume] = ["db", "volume"].map(|name| dir.path().join(name));
+    write_db(&db, varve_mvcc::EngineKind::Btree);
+    std::fs::create_dir(&volume).unwrap();
+    for (number, name) in ["member", "member/wal", "member/snap"].iter().enumerate() {
+        let data = dir.path().join(number.to_string());
+        let link = data.join(name);
+        std::fs::create_dir_all(link.parent().unwrap()).unwrap();
+        std::os::unix::fs::symlink(&volume, &link).unwrap();
+        let error = builder().data_dir(&data).start_from_db(&db).unwrap_err();
+        assert!(error.to_string().contains("is a symbolic link"), "{error}");
+        assert!(link.is_symlink());
+    }
+}
