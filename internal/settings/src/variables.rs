@@ -58,8 +58,8 @@ pub(super) fn read(
             continue;
         };
         let arg = format!("--{}={value}", known.name);
-        // Without it, an empty member would create a cluster.
-        let is_mistyped_join = flag == "join" && value.contains("://");
+        // Ignoring it could start a second cluster. Only a boolean is surely meant for a start script.
+        let is_mistyped_join = flag == "join" && varve_syntax::parse_bool(value).is_err();
         let problem = match Flags::default().set(&known.name, value) {
             _ if set.contains(known.name.as_str()) => {
                 Some(format!("--{} is already set", known.name))
@@ -146,8 +146,6 @@ fn collision(
         // Start scripts for etcd often define one of these for their own use.
         "advertise-host" => requires("certs-dir"),
         "certs-dir" => requires("advertise-host"),
-        // A mistyped URL remains an error: ignoring it could start a second cluster.
-        "join" if varve_syntax::parse_bool(value).is_ok() => Some("it is not a URL".to_owned()),
         "audit-log" if varve_syntax::parse_bool(value).is_ok() => {
             Some("it is not a file name, so the audit log is disabled".to_owned())
         }

@@ -14,8 +14,9 @@ use crate::peers::cluster_api::{CallError, ClusterApi as _, Grpc};
 /// The pause between them doubles from one second, so they cover members that start up to eight minutes later.
 const ATTEMPTS: u32 = 10;
 
-const ADVICE: &str = "two clusters may be serving different data. If this member is left over from an earlier cluster, \
-    stop it, move its data directory and WAL aside, and start it again. Otherwise, correct --join";
+const ADVICE: &str = "if this member was removed on purpose, stop it for good. Otherwise, two clusters may be serving \
+    different data: correct --join, or if this member is left over from an earlier cluster, stop it, move its data \
+    directory and WAL aside, and start it again";
 
 pub(crate) async fn run(core: Arc<Core>) {
     let mut config = core.config().clone();

@@ -256,6 +256,10 @@ fn messages_hide_the_password_in_a_malformed_url() {
 
 #[test]
 fn a_mistyped_url_in_the_join_variable_does_not_create_a_cluster() {
-    let error = parse_with(&[], &env(&[("ETCD_JOIN", "http://host")])).unwrap_err();
-    assert!(error.to_string().contains("for ETCD_JOIN"), "{error}");
+    for url in ["http://host", "host:2379", "http:/host:2379", "host"] {
+        let error = parse_with(&[], &env(&[("ETCD_JOIN", url)])).unwrap_err();
+        assert!(error.to_string().contains("for ETCD_JOIN"), "{error}");
+    }
+    let run = parse_with(&[], &env(&[("ETCD_JOIN", "true")])).unwrap();
+    assert!(format!("{:?}", run.warnings).contains("ETCD_JOIN"));
 }
