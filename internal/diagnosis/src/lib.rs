@@ -19,5 +19,5 @@ pub use rules::{
 #[doc(hidden)]
 pub use rules::{
     PROMOTE_STANDBY, Program, is_misdirected, is_quorum_loss_unproven, is_state_unknown,
-    note_quorum, usable_urls, verify_identity,
+    leads_to_other_cluster, note_quorum, usable_urls, verify_identity,
 };

@@ -15,7 +15,7 @@ use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 use super::metrics::Metrics;
 use super::reports::Space;
 use super::units::{size_per_second, time};
-pub use identity::{Program, is_misdirected, verify_identity};
+pub use identity::{Program, is_misdirected, leads_to_other_cluster, verify_identity};
 pub use members::{PROMOTE_STANDBY, is_quorum_loss_unproven};
 pub use reach::{is_state_unknown, note_quorum, usable_urls};
 

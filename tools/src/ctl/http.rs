@@ -83,11 +83,11 @@ impl Http {
         Self { timeout, ..self }
     }
 
-    /// Whether all endpoints use TLS. Commands then avoid the plaintext URLs that members advertise.
+    /// Whether any endpoint uses TLS. Commands then avoid the plaintext URLs that members advertise.
     pub(crate) fn requires_tls(&self) -> bool {
         let endpoints = self.global.endpoints.iter();
         let mut valid = endpoints.filter(|endpoint| endpoint.parse::<Endpoint>().is_ok());
-        valid.all(|endpoint| self.is_secure(endpoint))
+        valid.any(|endpoint| self.is_secure(endpoint))
     }
 
     fn is_secure(&self, endpoint: &str) -> bool {

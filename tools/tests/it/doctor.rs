@@ -194,3 +194,25 @@ fn a_failed_connection_is_not_blamed_on_the_quorum() {
         "{run:?}"
     );
 }
+
+/// As behind a load balancer, the URL of `b` reaches `a` whether or not `b` is running.
+#[test]
+fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
+    let shared = format!("http://{}:{CLIENT_PORT}", loopback_address());
+    let first = builder().name("a").client_url(shared.clone());
+    let second = builder().name("b").flag("advertise-client-urls", shared);
+    let servers = Server::start_cluster([first, second]).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let run = |ctl: Ctl| ctl.run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"]);
+    let doctor = run(at(&servers[..1]));
+    let mut lines = doctor.out.lines();
+    let finding = lines.find(|line| line.contains("Member b could not be checked"));
+    assert!(
+        finding.is_some_and(|line| line.contains("BAD")),
+        "{doctor:?}"
+    );
+    let doctor = run(at(&servers));
+    assert!(doctor.out.contains("reachable: 2 of 2"), "{doctor:?}");
+}

@@ -34,15 +34,23 @@ pub fn is_misdirected(error: &str) -> bool {
     error.starts_with(MISDIRECTED)
 }
 
+/// Whether this error of [`verify_identity`] is about a member of another cluster.
+#[doc(hidden)]
+pub fn leads_to_other_cluster(error: &str) -> bool {
+    let target = error.strip_prefix(MISDIRECTED);
+    target.is_some_and(|target| target.starts_with(OTHER_CLUSTER))
+}
+
 pub(super) fn misdirected(member: &Examined<'_>) -> Option<Finding> {
-    let target = member.status.err()?.strip_prefix(MISDIRECTED)?;
+    let error = member.status.err()?;
+    let target = error.strip_prefix(MISDIRECTED)?;
     let what = format!("Member {} could not be checked", member.name());
     let why = format!("Its client URL leads to {target}.");
-    Some(if target.starts_with(OTHER_CLUSTER) {
-        Finding::bad(what, why).step("Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused.")
+    Some(Finding::bad(what, why).step(if leads_to_other_cluster(error) {
+        "Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused."
     } else {
-        Finding::note(what, why).step("Give each member its own --advertise-client-urls.")
-    })
+        "Run varvectl doctor with an endpoint of each member, or give each member its own --advertise-client-urls."
+    }))
 }
 
 /// The program that a member runs.

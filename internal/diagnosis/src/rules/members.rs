@@ -109,6 +109,7 @@ fn rejects_credentials(member: &Examined<'_>) -> bool {
     error.is_some_and(|error| errors.contains(&error))
 }
 
+/// Every member without a status is a bad finding. Even one that only could not be checked may be down.
 fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
     let why = member.status.err()?;
@@ -119,7 +120,7 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
         return Some(found);
     }
     if is_untrusted(member) {
-        let found = Finding::note(
+        let found = Finding::bad(
             format!("Member {name} could not be checked"),
             format!("Certificate verification failed, so its health is unknown: {why}."),
         );
@@ -128,7 +129,7 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
         ));
     }
     if rejects_credentials(member) {
-        let found = Finding::note(
+        let found = Finding::bad(
             format!("Member {name} could not be checked"),
             format!("It rejected the credentials, so its health is unknown: {why}."),
         );

@@ -40,7 +40,6 @@ fn is_out_of_reach(error: &str) -> bool {
     error == ONLY_PLAINTEXT || error.starts_with(DESPITE_QUORUM)
 }
 
-/// The finding is bad, because the member may also be down.
 pub(super) fn out_of_reach(member: &Examined<'_>) -> Option<Finding> {
     let why = member.status.err().filter(|why| is_out_of_reach(why))?;
     let finding = Finding::bad(

@@ -325,12 +325,12 @@ fn another_servers_status_is_neither_health_nor_an_outage() {
         verify_identity(&answers[1].member, 7, status)
     };
     assert!(verify(7, 2).is_ok());
-    for (outcome, weight) in [(verify(7, 1), Weight::Note), (verify(8, 2), Weight::Bad)] {
+    for outcome in [verify(7, 1), verify(8, 2)] {
         let (error, mut members) = (outcome.unwrap_err(), examine(&answers));
         (members[1].status, members[2].status) = (Err(&*error), Err(&*error));
         let found = diagnose(&members, None);
         assert_eq!(found[0].what, "Member m2 could not be checked");
-        assert_eq!(found[0].weight, weight);
+        assert_eq!(found[0].weight, Weight::Bad);
         assert!(!found.iter().any(|it| it.what.contains("reachable")));
     }
 }

@@ -7,8 +7,8 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, Endpoint, Error};
 use varve_diagnosis::{
-    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown, name_of,
-    note_quorum, usable_urls, verify_identity,
+    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown,
+    leads_to_other_cluster, name_of, note_quorum, usable_urls, verify_identity,
 };
 
 use crate::ctl::context::{Context, checked};
@@ -52,10 +52,13 @@ impl Seen {
         self.status.as_ref().is_err_and(|why| is_state_unknown(why))
     }
 
-    /// Whether the member has started, and no server responded in its place.
+    /// Whether the member has started, and another endpoint may reach it. A URL that leads to another cluster stays a finding.
     fn is_missing(&self) -> bool {
         !self.member.client_urls.is_empty()
-            && self.status.as_ref().is_err_and(|why| !is_misdirected(why))
+            && self
+                .status
+                .as_ref()
+                .is_err_and(|why| !leads_to_other_cluster(why))
     }
 }
 

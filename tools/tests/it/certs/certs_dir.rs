@@ -381,10 +381,13 @@ fn tls_clients_never_connect_to_an_advertised_plaintext_url() {
         assert!(plaintext.accept().is_err(), "{what} connected");
         assert!(output.contains(REASON), "{what}: {output}");
     };
+    let closed = loopback_address();
+    let mixed = format!("load --cluster --endpoints={first},http://{closed}:2379");
     for (name, line) in [
         ("doctor", "doctor"),
         ("top", "top --interval=10ms"),
         ("load", "load --cluster"),
+        ("mixed", &mixed),
     ] {
         let mut command = start(name, line);
         command.wait(TIMEOUT).unwrap();
