@@ -1,0 +1,4 @@
+# This probe runs every second, and its TLS handshake is slow under emulation.
+- {op: remove, path: /spec/containers/0/readinessProbe}
+# The default would leave no room for the chart on the guest's only CPU.
+- {op: replace, path: /spec/containers/0/resources/requests/cpu, value: 10m}
