@@ -49,9 +49,9 @@ fn a_small_gap_keeps_an_extent_from_spanning_another_page() {
 fn a_group_skips_small_holes_and_fills_a_large_one() {
     let mut space = Space::new();
     space.occupy(128..384);
-    [130..140, 150..214, 220..280]
-        .into_iter()
-        .for_each(|hole| space.release(hole));
+    for hole in [130..140, 150..214, 220..280] {
+        space.release(hole);
+    }
     space.rewind();
     assert_eq!(space.clone().allocate(4, 2), 130);
     let starts = [16, 16, 16, 16, 16].map(|count| space.allocate(count, 100));
