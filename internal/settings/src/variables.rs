@@ -57,6 +57,10 @@ pub(super) fn read(
             without_effect(flag, value, typed);
             continue;
         };
+        // The environment has this in place of bytes that are not UTF-8.
+        if value.contains(char::REPLACEMENT_CHARACTER) {
+            return Err(ConfigError::Invalid(format!("{name} is not valid UTF-8")));
+        }
         let arg = format!("--{}={value}", known.name);
         // Ignoring it could start a second cluster. Only a boolean is surely meant for a start script.
         let is_mistyped_join = flag == "join" && varve_syntax::parse_bool(value).is_err();

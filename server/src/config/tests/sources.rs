@@ -263,3 +263,10 @@ fn a_mistyped_url_in_the_join_variable_does_not_create_a_cluster() {
     let run = parse_with(&[], &env(&[("ETCD_JOIN", "true")])).unwrap();
     assert!(format!("{:?}", run.warnings).contains("ETCD_JOIN"));
 }
+
+#[test]
+fn a_variable_that_is_not_utf8_is_an_error() {
+    let value = String::from_utf8_lossy(b"data\xff");
+    let error = parse_with(&[], &env(&[("ETCD_DATA_DIR", &value)])).unwrap_err();
+    assert!(error.to_string().contains("not valid UTF-8"), "{error}");
+}
