@@ -215,4 +215,6 @@ fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     );
     let doctor = run(at(&servers));
     assert!(doctor.out.contains("reachable: 2 of 2"), "{doctor:?}");
+    let load = at(&servers).run(&["load", "--cluster", "--command-timeout=1m"]);
+    assert!(format!("{load:?}").contains("leads to member"), "{load:?}");
 }

@@ -15,6 +15,14 @@ pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a lear
 
 /// Findings about quorum and leadership.
 pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
+    // A gRPC proxy lists itself, without an ID, instead of the members.
+    if members.iter().any(|it| it.member.id == 0) {
+        let finding = Finding::bad(
+            "The members could not be checked",
+            "The endpoint is a gRPC proxy, which hides them.",
+        );
+        return vec![finding.step("Run varvectl doctor with a member's endpoint.")];
+    }
     let mut reachable = members.iter().filter(|it| !is_unreachable(it)).peekable();
     if reachable.peek().is_some() && reachable.all(|it| it.member.is_learner) {
         let finding = Finding::bad(

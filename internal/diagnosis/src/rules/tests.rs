@@ -336,6 +336,17 @@ fn another_servers_status_is_neither_health_nor_an_outage() {
 }
 
 #[test]
+fn a_grpc_proxy_is_not_a_healthy_cluster_of_one() {
+    let mut answers = three();
+    let proxy = &mut answers[0].member;
+    (proxy.id, proxy.client_urls) = (0, vec!["proxy:23790".to_owned()]);
+    assert_eq!(usable_urls(proxy, true).unwrap(), ["proxy:23790"]);
+    let found = diagnose(&examine(&answers[..1]), None);
+    assert!(found[0].is_bad() && found[0].why.contains("gRPC proxy"));
+    assert!(!found.iter().any(|it| it.what.contains("reachable")));
+}
+
+#[test]
 fn each_members_program_is_named() {
     let etcd = "etcd_server_version{server_version=\"3.6.17\"} 1\n";
     let mut answers = three();

@@ -32,7 +32,7 @@ pub(super) fn prepare(files: &Files, db: &Path) -> Result<(), StartError> {
         // The new member would replace the link, whose volume may only be unmounted.
         if let Some(link) = paths.iter().find(|path| path.is_symlink()) {
             return Err(StartError::Other(format!(
-                "{} is a symbolic link; to use another volume, set data_dir() or the flag wal-dir to it",
+                "{} is a symbolic link; remove it, and select its volume with data_dir() or the flag wal-dir",
                 link.display()
             )));
         }

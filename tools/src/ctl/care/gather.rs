@@ -163,9 +163,15 @@ impl<T: DeserializeOwned> Gathered<T> {
                 let endpoint = member.client_urls.join(",");
                 vec![MemberError { endpoint, error }]
             })?;
+            // Any other member at the URL rejects this. A gRPC proxy lists itself without an ID.
+            let path = match (member.id, path.contains('?')) {
+                (0, _) => path.to_owned(),
+                (id, true) => format!("{path}&member={id:x}"),
+                (id, false) => format!("{path}?member={id:x}"),
+            };
             for url in urls {
                 let endpoint = url.clone();
-                match http.report::<T>(url, path).await {
+                match http.report::<T>(url, &path).await {
                     Ok(report) => {
                         let member = name_of(member);
                         return Ok(MemberReport {

@@ -155,12 +155,17 @@ pub(super) async fn look(
     });
     let mut seen = join_all(looks).await;
 
-    if seen.iter().any(Seen::is_missing) {
+    // A URL that members share may have reached the right one only by chance.
+    let needs_endpoint = |seen: &Seen| {
+        let advertises = |member: &&Member| member.client_urls.contains(&seen.url);
+        seen.is_missing() || list.members.iter().filter(advertises).count() > 1
+    };
+    if seen.iter().any(needs_endpoint) {
         let is_untried = |url: &&String| seen.iter().all(|it| address(&it.url) != address(url));
         let untried = context.global.endpoints.iter().filter(is_untried);
         let untried = join_all(untried.map(|url| get(url.as_str())));
         for responses in untried.await {
-            let mut missing = seen.iter_mut().filter(|it| it.is_missing());
+            let mut missing = seen.iter_mut().filter(|it| needs_endpoint(it));
             if let Some(seen) = missing.find(|it| responses.are_from(&it.member, cluster_id)) {
                 *seen = Seen {
                     bypassed: seen.status.clone().err(),

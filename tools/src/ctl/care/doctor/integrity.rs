@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::HashKvRequest;
+use varve_client::proto::etcdserverpb::{HashKvRequest, ResponseHeader};
 use varve_diagnosis::Finding;
 
 use super::report::Report;
@@ -22,25 +22,23 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, repo
     let responses = join_all(voters.iter().map(|member| async move {
         let client = client.at(&member.url).map_err(|error| words(&error))?;
         let response = client.hash_kv(HashKvRequest { revision }).await;
-        let response = response.map_err(|error| words(&error))?;
-        // A load balancer can pick another member. A gRPC proxy lists itself without an ID.
-        match response
-            .header
-            .filter(|it| ![0, it.member_id].contains(&member.member.id))
-        {
-            Some(header) => Err(format!(
-                "{} led to member {:x}",
-                member.url, header.member_id
-            )),
-            None => Ok(response),
-        }
+        response.map_err(|error| words(&error))
     }))
     .await;
 
     // Hashes are comparable only at the same compact revision.
     let mut groups: BTreeMap<i64, BTreeMap<u32, Vec<String>>> = BTreeMap::new();
     for (member, response) in voters.iter().zip(responses) {
+        // A gRPC proxy lists itself without an ID.
+        let is_other = |header: ResponseHeader| ![0, header.member_id].contains(&member.member.id);
         match response {
+            Ok(response) if response.header.is_some_and(is_other) => report.add(
+                Finding::bad(
+                    format!("Member {}: data not compared", member.name()),
+                    format!("{} led to another member.", member.url),
+                )
+                .step("Run varvectl doctor with an endpoint of each member."),
+            ),
             Ok(response) => groups
                 .entry(response.compact_revision)
                 .or_default()
