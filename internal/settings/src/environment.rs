@@ -3,10 +3,13 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
+/// Stands for a value that is not UTF-8. No real variable can contain NUL.
+pub(crate) const NOT_UTF8: &str = "\0";
+
 /// Environment variables and the host's own address.
 #[derive(Clone, Default)]
 pub struct Environment {
-    /// Variables whose name and value are UTF-8.
+    /// Variables whose name is UTF-8. A value that is not is replaced with NUL.
     pub variables: Vec<(String, String)>,
     /// Address of the interface that the default route uses.
     pub default_host: Option<IpAddr>,
@@ -28,10 +31,8 @@ impl Environment {
     pub fn of_process() -> Self {
         let variables = std::env::vars_os()
             .filter_map(|(name, value)| {
-                Some((
-                    name.into_string().ok()?,
-                    value.to_string_lossy().into_owned(),
-                ))
+                let value = value.into_string().unwrap_or_else(|_| NOT_UTF8.to_owned());
+                Some((name.into_string().ok()?, value))
             })
             .collect();
         Self {

@@ -57,8 +57,7 @@ pub(super) fn read(
             without_effect(flag, value, typed);
             continue;
         };
-        // The environment has this in place of bytes that are not UTF-8.
-        if value.contains(char::REPLACEMENT_CHARACTER) {
+        if value == crate::environment::NOT_UTF8 {
             return Err(ConfigError::Invalid(format!("{name} is not valid UTF-8")));
         }
         let arg = format!("--{}={value}", known.name);
