@@ -128,18 +128,8 @@ impl Http {
         Ok(self.send(endpoint, path, token).await?.body)
     }
 
-    /// Gets a JSON report with the credentials of the global flags.
+    /// Gets a JSON report with the credentials of the global flags. An error includes the HTTP status.
     pub(crate) async fn report<T: DeserializeOwned>(
-        &self,
-        endpoint: &str,
-        path: &str,
-    ) -> Result<T, String> {
-        let report = self.report_or_status(endpoint, path).await;
-        report.map_err(|(_, reason)| reason)
-    }
-
-    /// Like [`Self::report`], but an error includes the HTTP status.
-    pub(crate) async fn report_or_status<T: DeserializeOwned>(
         &self,
         endpoint: &str,
         path: &str,

@@ -1,6 +1,6 @@
 //! `varvectl doctor` with more than one cluster, at a standby, and where the client URLs are unreachable.
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
+use std::net::{Shutdown, TcpListener, TcpStream};
 
 use serde_json::json;
 use varve_server::Server;
@@ -217,4 +217,32 @@ fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     assert!(doctor.out.contains("reachable: 2 of 2"), "{doctor:?}");
     let load = at(&servers).run(&["load", "--cluster", "--command-timeout=1m"]);
     assert!(format!("{load:?}").contains("leads to member"), "{load:?}");
+}
+
+#[test]
+fn reports_reach_every_member_behind_a_load_balancer() {
+    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let member = |name| builder().name(name).flag("advertise-client-urls", &url);
+    let servers = Server::start_cluster(["a", "b"].map(member)).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let [a, b] = [0, 1].map(|at| servers[at].client_addr().unwrap());
+    // Whichever member is asked for, the first requests go to `a`, and the following ones to either.
+    let targets = [a, a].into_iter().chain([a, b, b].into_iter().cycle());
+    std::thread::spawn(move || {
+        for (near, target) in listener.incoming().flatten().zip(targets) {
+            let far = TcpStream::connect(target).unwrap();
+            let copies = (near.try_clone().unwrap(), far.try_clone().unwrap());
+            for (mut from, mut to) in [(near, copies.1), (far, copies.0)] {
+                std::thread::spawn(move || {
+                    drop(std::io::copy(&mut from, &mut to));
+                    drop(to.shutdown(Shutdown::Write));
+                });
+            }
+        }
+    });
+    let load = at(&servers[..1]).run(&["load", "--cluster", "--command-timeout=1m"]);
+    assert_eq!(load.code, Some(0), "{load:?}");
 }

@@ -13,12 +13,7 @@ const DESPITE_QUORUM: &str =
 /// Fails if that leaves none. A member that has never started has none to begin with.
 #[doc(hidden)]
 pub fn usable_urls(member: &Member, requires_tls: bool) -> Result<Vec<&String>, String> {
-    // A gRPC proxy lists itself without an ID, and by default without a scheme. The client's settings then apply.
-    let is_tls = |url: &str| {
-        url.starts_with("https:")
-            || url.starts_with("unixs:")
-            || member.id == 0 && !url.contains("://")
-    };
+    let is_tls = |url: &str| url.starts_with("https:") || url.starts_with("unixs:");
     let urls = member.client_urls.iter();
     let urls: Vec<_> = urls.filter(|url| !requires_tls || is_tls(url)).collect();
     if urls.is_empty() && !member.client_urls.is_empty() {

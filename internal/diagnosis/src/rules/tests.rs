@@ -340,7 +340,8 @@ fn a_grpc_proxy_is_not_a_healthy_cluster_of_one() {
     let mut answers = three();
     let proxy = &mut answers[0].member;
     (proxy.id, proxy.client_urls) = (0, vec!["proxy:23790".to_owned()]);
-    assert_eq!(usable_urls(proxy, true).unwrap(), ["proxy:23790"]);
+    // A client that trusts the system's CAs would dial this URL without TLS.
+    usable_urls(proxy, true).unwrap_err();
     let found = diagnose(&examine(&answers[..1]), None);
     assert!(found[0].is_bad() && found[0].why.contains("gRPC proxy"));
     assert!(!found.iter().any(|it| it.what.contains("reachable")));

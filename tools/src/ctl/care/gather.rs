@@ -21,6 +21,9 @@ use crate::ctl::output::{Columns, Format, say, say_json, tell};
 
 /// How long a member that has just sent its report may take to identify itself.
 const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+const MISDIRECTED_REQUEST: u16 = 421;
+/// A random choice among five members misses one this often less than once in a thousand times.
+const MAX_ATTEMPTS: u32 = 32;
 
 /// The flags that all report commands share.
 #[derive(Debug, Args)]
@@ -148,6 +151,28 @@ async fn identify([anonymous, client]: &[Client; 2], endpoint: &str) -> Option<M
     list_members(&[at(anonymous)?, at(client)?]).await.ok()
 }
 
+/// Gets the report of member `id`, or of any member if that is 0. Behind a load balancer, the other members reject the
+/// request, so it is repeated.
+async fn report_of<T: DeserializeOwned>(
+    http: &Http,
+    url: &str,
+    path: &str,
+    id: u64,
+) -> Result<T, String> {
+    let path = match (id, path.contains('?')) {
+        (0, _) => path.to_owned(),
+        (_, true) => format!("{path}&member={id:x}"),
+        (_, false) => format!("{path}?member={id:x}"),
+    };
+    let mut attempts = 1;
+    loop {
+        match http.report(url, &path).await {
+            Err((Some(MISDIRECTED_REQUEST), _)) if attempts < MAX_ATTEMPTS => attempts += 1,
+            outcome => return outcome.map_err(|(_, reason)| reason),
+        }
+    }
+}
+
 fn advertises(member: &Member, endpoint: &str) -> bool {
     let address = |text: &str| Some(text.parse::<Endpoint>().ok()?.address());
     let wanted = address(endpoint);
@@ -163,15 +188,9 @@ impl<T: DeserializeOwned> Gathered<T> {
                 let endpoint = member.client_urls.join(",");
                 vec![MemberError { endpoint, error }]
             })?;
-            // Any other member at the URL rejects this. A gRPC proxy lists itself without an ID.
-            let path = match (member.id, path.contains('?')) {
-                (0, _) => path.to_owned(),
-                (id, true) => format!("{path}&member={id:x}"),
-                (id, false) => format!("{path}?member={id:x}"),
-            };
             for url in urls {
                 let endpoint = url.clone();
-                match http.report::<T>(url, &path).await {
+                match report_of::<T>(http, url, path, member.id).await {
                     Ok(report) => {
                         let member = name_of(member);
                         return Ok(MemberReport {
@@ -202,8 +221,10 @@ impl<T: DeserializeOwned> Gathered<T> {
         path: &str,
     ) {
         let queries = endpoints.iter().map(|endpoint| async move {
-            let report = http.report::<T>(endpoint, path).await?;
-            Ok::<_, String>((report, identify(clients, endpoint).await))
+            let list = identify(clients, endpoint).await;
+            let header = list.as_ref().and_then(|list| list.header);
+            let id = header.map_or(0, |header| header.member_id);
+            Ok::<_, String>((report_of::<T>(http, endpoint, path, id).await?, list))
         });
         let outcomes = join_all(queries).await;
         let lists = outcomes

@@ -48,7 +48,7 @@ impl<'a> Members<'a> {
         url: &str,
         path: &str,
     ) -> Result<T, HttpError> {
-        let report = self.http.report_or_status(url, path).await?;
+        let report = self.http.report(url, path).await?;
         // An advertised URL such as localhost may lead to another cluster from here.
         if !self.given.iter().any(|given| given == url)
             && self.cluster_at(url).await != self.cluster_id

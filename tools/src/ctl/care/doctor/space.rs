@@ -69,10 +69,7 @@ pub(super) async fn check(
 ) -> (Option<Space>, Vec<Finding>) {
     let mut findings = Vec::new();
     for endpoint in endpoints(context, seen) {
-        match http
-            .report_or_status::<Space>(endpoint, "/varve/space")
-            .await
-        {
+        match http.report::<Space>(endpoint, "/varve/space").await {
             Ok(space) => {
                 let findings = describe_report(&space);
                 return (Some(space), findings);
