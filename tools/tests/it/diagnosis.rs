@@ -373,15 +373,11 @@ fn against_mock(args: &[&str], status: &'static str, body: Vec<u8>) -> Run {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let ctl = Ctl::at(&listener.local_addr().unwrap().to_string());
     std::thread::spawn(move || {
-        // The command first tries to identify the member with gRPC.
-        let is_get = |stream: &std::net::TcpStream| {
-            let lines = BufReader::new(stream).lines().map_while(Result::ok);
-            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
-            head.first().is_some_and(|line| line.starts_with("GET"))
-        };
-        let mut stream = listener.incoming().flatten().find(is_get).unwrap();
+        let (mut stream, _) = listener.accept().unwrap();
         // Closing the listener makes later connections fail.
         drop(listener);
+        let mut lines = BufReader::new(&stream).lines();
+        while !lines.next().unwrap().unwrap().is_empty() {}
         write!(
             stream,
             "HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n",

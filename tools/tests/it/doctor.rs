@@ -246,3 +246,14 @@ fn reports_reach_every_member_behind_a_load_balancer() {
     let load = at(&servers[..1]).run(&["load", "--cluster", "--command-timeout=1m"]);
     assert_eq!(load.code, Some(0), "{load:?}");
 }
+
+#[test]
+fn a_members_grpc_and_http_urls_count_once() {
+    let grpc = format!("http://{}:{CLIENT_PORT}", loopback_address());
+    let http = format!("http://{}:{CLIENT_PORT}", loopback_address());
+    let member = builder().client_url(&grpc);
+    let _server = start(member.flag("listen-client-http-urls", &http));
+    let run = Ctl::at(&format!("{grpc},{http}")).run(&["watchers", "--command-timeout=1m"]);
+    assert_eq!(run.code, Some(0), "{run:?}");
+    assert!(run.err.contains(&format!("skipped {http}")), "{run:?}");
+}

@@ -19,8 +19,8 @@ use crate::ctl::line::global::connect;
 use crate::ctl::output::text::{line, word};
 use crate::ctl::output::{Columns, Format, say, say_json, tell};
 
-/// How long a member that has just sent its report may take to identify itself.
-const IDENTIFY_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long a member that has just sent its report may take to list the members.
+const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 const MISDIRECTED_REQUEST: u16 = 421;
 /// A random choice among five members misses one this often less than once in a thousand times.
 const MAX_ATTEMPTS: u32 = 32;
@@ -57,6 +57,8 @@ pub(super) struct Gathered<T> {
     command: &'static str,
     pub(super) reports: Vec<MemberReport<T>>,
     errors: Vec<MemberError>,
+    /// The endpoints that were skipped because an earlier one has the same member ID.
+    duplicates: Vec<String>,
     /// The members that no endpoint refers to. `None` if the member list is unavailable.
     not_queried: Option<Vec<String>>,
 }
@@ -117,6 +119,7 @@ impl Selection {
             command,
             reports: Vec::new(),
             errors: Vec::new(),
+            duplicates: Vec::new(),
             not_queried: None,
         };
         if self.cluster {
@@ -145,24 +148,48 @@ async fn list_members([anonymous, client]: &[Client; 2]) -> Result<MemberListRes
     }
 }
 
-/// The member list as served by `endpoint`. Its header identifies that member.
-async fn identify([anonymous, client]: &[Client; 2], endpoint: &str) -> Option<MemberListResponse> {
-    let at = |client: &Client| Some(client.at(endpoint).ok()?.with_timeout(IDENTIFY_TIMEOUT));
+/// The member list as served by `endpoint`.
+async fn list_at([anonymous, client]: &[Client; 2], endpoint: &str) -> Option<MemberListResponse> {
+    let at = |client: &Client| Some(client.at(endpoint).ok()?.with_timeout(LIST_TIMEOUT));
     list_members(&[at(anonymous)?, at(client)?]).await.ok()
 }
 
-/// Gets the report of member `id`, or of any member if that is 0. Behind a load balancer, the other members reject the
-/// request, so it is repeated.
+/// Adds the parameter that makes every member but `id` reject the request.
+fn for_member(path: &str, id: u64) -> String {
+    let separator = if path.contains('?') { '&' } else { '?' };
+    format!("{path}{separator}member={id:x}")
+}
+
+/// Gets a report and its member's ID, which is `None` if the server ignores the parameter.
+///
+/// No member has the ID 0, and the rejection names the right one. Unlike gRPC, this works for learners and HTTP-only ports.
+async fn identified_report<T: DeserializeOwned>(
+    http: &Http,
+    url: &str,
+    path: &str,
+) -> Result<(T, Option<u64>), String> {
+    let reason = match http.report(url, &for_member(path, 0)).await {
+        Ok(report) => return Ok((report, None)),
+        Err((Some(MISDIRECTED_REQUEST), reason)) => reason,
+        Err((_, reason)) => return Err(reason),
+    };
+    let named = reason.split_once("leads to member ");
+    let id = named.and_then(|(_, id)| u64::from_str_radix(id.trim_end(), 16).ok());
+    let id = id.ok_or(reason)?;
+    Ok((report_of(http, url, path, id).await?, Some(id)))
+}
+
+/// Gets the report of member `id`. Behind a load balancer, other members may reject the request, so it is repeated.
 async fn report_of<T: DeserializeOwned>(
     http: &Http,
     url: &str,
     path: &str,
     id: u64,
 ) -> Result<T, String> {
-    let path = match (id, path.contains('?')) {
-        (0, _) => path.to_owned(),
-        (_, true) => format!("{path}&member={id:x}"),
-        (_, false) => format!("{path}?member={id:x}"),
+    // A gRPC proxy lists itself without an ID.
+    let path = match id {
+        0 => path.to_owned(),
+        id => for_member(path, id),
     };
     let mut attempts = 1;
     loop {
@@ -221,44 +248,39 @@ impl<T: DeserializeOwned> Gathered<T> {
         path: &str,
     ) {
         let queries = endpoints.iter().map(|endpoint| async move {
-            let list = identify(clients, endpoint).await;
-            let header = list.as_ref().and_then(|list| list.header);
-            let id = header.map_or(0, |header| header.member_id);
-            Ok::<_, String>((report_of::<T>(http, endpoint, path, id).await?, list))
+            let (report, id) = identified_report::<T>(http, endpoint, path).await?;
+            Ok::<_, String>((report, id, list_at(clients, endpoint).await))
         });
         let outcomes = join_all(queries).await;
         let lists = outcomes
             .iter()
             .flatten()
-            .filter_map(|(_, list)| list.as_ref());
+            .filter_map(|(_, _, list)| list.as_ref());
         let members = lists.map(|list| list.members.clone()).next();
         let mut queried = HashSet::new();
         for (endpoint, outcome) in endpoints.iter().cloned().zip(outcomes) {
-            let (report, list) = match outcome {
+            let (report, id, _) = match outcome {
                 Ok(found) => found,
                 Err(error) => {
                     self.errors.push(MemberError { endpoint, error });
                     continue;
                 }
             };
-            let mut known = members.iter().flatten();
-            // A learner does not serve the member list.
-            let member = match list.and_then(|list| list.header) {
-                Some(header) => known.find(|member| member.id == header.member_id),
-                None => known.find(|member| advertises(member, &endpoint)),
-            };
             // Two endpoints of one member must not count twice.
-            let is_new = match member {
-                Some(member) => queried.insert(member.id),
+            let is_new = match id {
+                Some(id) => queried.insert(id),
                 None => self.reports.iter().all(|it| it.endpoint != endpoint),
             };
             if is_new {
+                let member = members.iter().flatten().find(|it| Some(it.id) == id);
                 let member = member.map_or_else(|| endpoint.clone(), name_of);
                 self.reports.push(MemberReport {
                     member,
                     endpoint,
                     report,
                 });
+            } else {
+                self.duplicates.push(endpoint);
             }
         }
         self.not_queried = members.map(|members| {
@@ -324,6 +346,11 @@ impl<T> Gathered<T> {
             say(sections.collect::<Vec<_>>().join("\n\n"))?;
         }
         let command = self.command;
+        for endpoint in &self.duplicates {
+            tell(line(&format!(
+                "Warning: skipped {endpoint}, which has the same member ID as an earlier endpoint"
+            )))?;
+        }
         for MemberError { endpoint, error } in &self.errors {
             tell(line(&format!(
                 "Error: failed to get the {command} report from {endpoint}: {error}"
