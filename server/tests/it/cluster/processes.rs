@@ -221,6 +221,8 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
         let output = group.seats[seat].output();
         assert!(output.contains("No space left on device"), "{output}");
         traffic.wait_progress(&group.urls());
+        // The member has freed its preallocated WAL segment.
+        disk.fill(1 << 20);
         // It does not come back while there is no space, and says why.
         group.start(seat, &[seat], "existing");
         assert!(!group.seats[seat].wait_end().success());
