@@ -65,7 +65,12 @@ impl Http {
     pub(crate) fn new(global: &Global) -> Result<Self, Failure> {
         let files = global.tls()?;
         let tls = files.clone().unwrap_or_else(TlsFiles::default).client();
-        let first = global.endpoints.first().map(|e| e.to_ascii_lowercase());
+        // The gRPC client skips invalid endpoints too.
+        let first = global
+            .endpoints
+            .iter()
+            .find(|e| e.parse::<Endpoint>().is_ok());
+        let first = first.map(|e| e.to_ascii_lowercase());
         let starts_secure =
             first.is_some_and(|e| e.starts_with("https:") || e.starts_with("unixs:"));
         Ok(Self {
@@ -88,6 +93,16 @@ impl Http {
         let endpoints = self.global.endpoints.iter();
         let mut valid = endpoints.filter(|endpoint| endpoint.parse::<Endpoint>().is_ok());
         valid.any(|endpoint| self.is_secure(endpoint))
+    }
+
+    /// Makes the use of TLS explicit, because `Client::at` does not inherit it from the first endpoint.
+    pub(crate) fn with_scheme(&self, endpoint: &str) -> String {
+        match (&*scheme(endpoint), endpoint.split_once(':')) {
+            _ if !self.is_secure(endpoint) => endpoint.to_owned(),
+            ("https" | "unixs", _) => endpoint.to_owned(),
+            ("unix", Some((_, path))) => format!("unixs:{path}"),
+            _ => format!("https://{endpoint}"),
+        }
     }
 
     fn is_secure(&self, endpoint: &str) -> bool {

@@ -257,3 +257,11 @@ fn a_members_grpc_and_http_urls_count_once() {
     assert_eq!(run.code, Some(0), "{run:?}");
     assert!(run.err.contains(&format!("skipped {http}")), "{run:?}");
 }
+
+#[test]
+fn reports_do_not_merge_two_clusters() {
+    let servers = ["a", "b"].map(|name| start(builder().name(name)));
+    let run = at(&servers).run(&["space", "--command-timeout=1m"]);
+    assert_eq!(run.code, Some(1), "{run:?}");
+    assert!(run.err.contains("not in the other endpoints'"), "{run:?}");
+}

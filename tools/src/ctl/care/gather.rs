@@ -249,17 +249,35 @@ impl<T: DeserializeOwned> Gathered<T> {
     ) {
         let queries = endpoints.iter().map(|endpoint| async move {
             let (report, id) = identified_report::<T>(http, endpoint, path).await?;
-            Ok::<_, String>((report, id, list_at(clients, endpoint).await))
+            let list = list_at(clients, &http.with_scheme(endpoint)).await;
+            let header = list.as_ref().and_then(|list| list.header);
+            Ok::<_, String>((report, id.or(header.map(|it| it.member_id)), list))
         });
         let outcomes = join_all(queries).await;
         let lists = outcomes
             .iter()
             .flatten()
             .filter_map(|(_, _, list)| list.as_ref());
-        let members = lists.map(|list| list.members.clone()).next();
+        let first = lists.cloned().next();
+        let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
+        let is_foreign = |id: Option<u64>, list: Option<&MemberListResponse>| {
+            first.as_ref().is_some_and(|first| {
+                list.is_some_and(|list| cluster_id(list) != cluster_id(first))
+                    || id.is_some_and(|id| first.members.iter().all(|it| it.id != id))
+            })
+        };
+        let members = first.as_ref().map(|list| list.members.clone());
         let mut queried = HashSet::new();
         for (endpoint, outcome) in endpoints.iter().cloned().zip(outcomes) {
-            let (report, id, _) = match outcome {
+            let outcome = outcome.and_then(|(report, id, list)| {
+                if is_foreign(id, list.as_ref()) {
+                    return Err(
+                        "it is not in the other endpoints' cluster; run varvectl doctor".to_owned(),
+                    );
+                }
+                Ok((report, id))
+            });
+            let (report, id) = match outcome {
                 Ok(found) => found,
                 Err(error) => {
                     self.errors.push(MemberError { endpoint, error });
