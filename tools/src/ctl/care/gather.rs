@@ -258,15 +258,23 @@ impl<T: DeserializeOwned> Gathered<T> {
             .iter()
             .flatten()
             .filter_map(|(_, _, list)| list.as_ref());
-        let first = lists.cloned().next();
         let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
-        let is_foreign = |id: Option<u64>, list: Option<&MemberListResponse>| {
-            first.as_ref().is_some_and(|first| {
-                list.is_some_and(|list| cluster_id(list) != cluster_id(first))
-                    || id.is_some_and(|id| first.members.iter().all(|it| it.id != id))
-            })
-        };
-        let members = first.as_ref().map(|list| list.members.clone());
+        let cluster = lists.clone().next().map(cluster_id);
+        // A member that is cut off has an outdated list, so this takes the members of all lists.
+        let members = cluster.map(|cluster| {
+            let own = lists.filter(|list| cluster_id(list) == cluster);
+            let mut ids = HashSet::new();
+            let all = own.flat_map(|list| &list.members);
+            all.filter(|it| ids.insert(it.id))
+                .cloned()
+                .collect::<Vec<_>>()
+        });
+        let is_foreign =
+            |id: Option<u64>, list: Option<&MemberListResponse>| match (list, id, &members) {
+                (Some(list), ..) => Some(cluster_id(list)) != cluster,
+                (None, Some(id), Some(members)) => members.iter().all(|it| it.id != id),
+                _ => false,
+            };
         let mut queried = HashSet::new();
         for (endpoint, outcome) in endpoints.iter().cloned().zip(outcomes) {
             let outcome = outcome.and_then(|(report, id, list)| {
