@@ -111,7 +111,8 @@ impl Client {
         self
     }
 
-    /// Returns a client for one member, for status, hash, defragment and snapshot requests.
+    /// Returns a client for one member, for status, hash, defragment and snapshot requests. It uses TLS by the same
+    /// rule as this client: see [`Config::tls`].
     ///
     /// # Errors
     /// [`Error::Endpoint`].

@@ -46,11 +46,13 @@ pub use requests::txn::{Operation, created_at, modified_at};
 pub use rpc::answers::Answers;
 pub use rpc::calls::Method;
 pub use rpc::endpoint::Endpoint;
+#[doc(hidden)]
+pub use rpc::endpoint::{TlsPolicy, mask_endpoints};
 pub use rpc::in_process::InProcess;
 pub use rpc::status::{Code, Status};
 pub use rpc::stream::Exchange;
 #[doc(hidden)]
-pub use secret::Secret;
+pub use secret::{Secret, mask_credentials};
 pub use watch::Watcher;
 
 pub use http;

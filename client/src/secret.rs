@@ -1,4 +1,4 @@
-//! A wrapper that keeps credentials out of `Debug` output.
+//! Keeps credentials out of `Debug` output and out of messages.
 use std::fmt;
 use std::ops::Deref;
 
@@ -25,4 +25,19 @@ impl<T> fmt::Debug for Secret<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("<redacted>")
     }
+}
+
+/// Masks the credentials in a URL: everything between the first `:` or `://` and the last `@`.
+///
+/// The URL may be malformed, and a password may contain any character, so this does not parse it.
+#[doc(hidden)]
+#[must_use]
+pub fn mask_credentials(url: &str) -> String {
+    let masked = url.rsplit_once('@').and_then(|(start, host)| {
+        let (scheme, rest) = start.split_once(':')?;
+        let slashes = if rest.starts_with("//") { "//" } else { "" };
+        let is_socket = matches!(scheme, "unix" | "unixs") && !rest.contains(':');
+        (!is_socket).then(|| format!("{scheme}:{slashes}xxxxx@{host}"))
+    });
+    masked.unwrap_or_else(|| url.to_owned())
 }

@@ -13,7 +13,7 @@ use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
 use varve_telemetry::logging::{FATAL, LogGuard};
 
-use crate::config::{Config, Environment, Parsed};
+use crate::config::{Config, Environment, Parsed, mask_message};
 use crate::observe::logging;
 pub(crate) use certificate::common_name;
 pub(crate) use cobra::list_item;
@@ -22,7 +22,7 @@ pub(crate) use cobra::list_item;
 pub(crate) fn read<A: Parser>(name: &str, args: &[OsString]) -> Result<A, ExitCode> {
     let (args, ignored) = cobra::normalize(&A::command(), args);
     for arg in ignored {
-        let arg = arg.display();
+        let arg = mask_message(&arg.to_string_lossy());
         drop(writeln!(
             io::stderr(),
             "warning: ignoring argument '{arg}'; to set a boolean flag, use --flag=value"
@@ -30,10 +30,13 @@ pub(crate) fn read<A: Parser>(name: &str, args: &[OsString]) -> Result<A, ExitCo
     }
     let whole = std::iter::once(OsString::from(name)).chain(args);
     A::try_parse_from(whole).map_err(|error| {
+        if error.use_stderr() {
+            // etcd's commands end with 1 where its server ends with 2.
+            return fail(mask_message(&error.to_string()).trim_end());
+        }
         // Without an output there is nobody to tell; the exit status remains.
         drop(error.print());
-        // etcd's commands end with 1 where its server ends with 2.
-        ExitCode::from(u8::from(error.use_stderr()))
+        ExitCode::SUCCESS
     })
 }
 

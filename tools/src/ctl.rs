@@ -80,6 +80,7 @@ fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
                     "<redacted>".to_owned()
                 }
                 (Some("user"), Some((user, _))) => format!("{user}:<redacted>"),
+                (Some("endpoints"), _) => varve_client::mask_credentials(&value),
                 _ => value,
             };
             tell(format_args!("{name}={value}"))?;
@@ -92,7 +93,7 @@ fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
         .build()
         .map_err(|error| Failure::new(Exit::Error, error))?;
     let mut global = global;
-    global.trim_endpoints();
+    global.clean_endpoints()?;
     runtime.block_on(global.discover())?;
     let context = Context {
         form: Form::from_flags(&global)?,

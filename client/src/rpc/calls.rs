@@ -106,7 +106,7 @@ pub(crate) struct Calls {
 impl Calls {
     pub(crate) fn new(config: &Config) -> Result<Self, Error> {
         let endpoints = links::parse(&config.endpoints)?;
-        let dialer = Dialer::new(config)?.for_endpoints(&endpoints);
+        let dialer = Dialer::new(config)?;
         Ok(Self {
             links: Links::new(endpoints, &dialer),
             dialer: Arc::new(dialer),
@@ -121,11 +121,9 @@ impl Calls {
 
     /// The same way to one endpoint alone.
     pub(crate) fn only(self: &Arc<Self>, endpoint: &str) -> Result<Self, Error> {
-        let endpoints = vec![endpoint.parse()?];
-        let dialer = self.dialer.for_endpoints(&endpoints);
         Ok(Self {
-            links: Links::new(endpoints, &dialer),
-            dialer: Arc::new(dialer),
+            links: Links::new(vec![endpoint.parse()?], &self.dialer),
+            dialer: Arc::clone(&self.dialer),
             tokens: Arc::clone(&self.tokens),
             origin: Some(Arc::clone(self.origin.as_ref().unwrap_or(self))),
             unreachable: Arc::default(),
@@ -150,7 +148,7 @@ impl Calls {
     /// Like [`Self::set_endpoints`], but omits plaintext URLs if all current endpoints use TLS.
     pub(crate) fn set_advertised_endpoints(&self, urls: &[String]) -> Result<(), Error> {
         let mut endpoints = links::parse(urls)?;
-        let is_secure = |endpoint: &Endpoint| self.dialer.is_secure(endpoint);
+        let is_secure = |endpoint: &Endpoint| self.dialer.policy.is_secure(endpoint);
         if self
             .links
             .all()

@@ -12,7 +12,7 @@ use varve_wire::Keepalive;
 
 use crate::config::Config;
 use crate::error::Error;
-use crate::rpc::endpoint::{Endpoint, Place, Security};
+use crate::rpc::endpoint::{Endpoint, Place, TlsPolicy};
 use crate::rpc::http2::Connection;
 use crate::rpc::in_process::InProcess;
 
@@ -47,13 +47,11 @@ fn keepalive(config: &Config) -> Option<Keepalive> {
 }
 
 /// Makes connections the way the configuration says.
-#[derive(Clone, Debug)]
+#[derive(Debug)]
 pub(crate) struct Dialer {
     /// Trusts the system's CAs if the client has no TLS settings.
     tls: ClientTls,
-    has_tls_settings: bool,
-    /// Whether endpoints that do not specify it use TLS.
-    prefers_tls: bool,
+    pub(super) policy: TlsPolicy,
     pub(super) timeout: Duration,
     keepalive: Option<Keepalive>,
     in_process: Option<InProcess>,
@@ -66,37 +64,17 @@ impl Dialer {
         let files = config.tls.as_ref().unwrap_or(&system);
         Ok(Self {
             tls: files.client()?.with_protocols(&["h2"]),
-            has_tls_settings: config.tls.is_some(),
-            prefers_tls: config.tls.is_some(),
+            policy: TlsPolicy::new(config.tls.is_some(), &config.endpoints),
             timeout: or_default(config.dial_timeout),
             keepalive: keepalive(config),
             in_process: config.in_process.clone(),
         })
     }
 
-    /// Returns the dialer for a client that starts with `endpoints`. As in etcd's client, a first endpoint that
-    /// requires TLS makes TLS the default.
-    pub(crate) fn for_endpoints(&self, endpoints: &[Endpoint]) -> Self {
-        let first = endpoints.first().map(|first| first.security);
-        Self {
-            prefers_tls: self.has_tls_settings || first == Some(Security::Always),
-            ..self.clone()
-        }
-    }
-
-    /// Whether connections to this endpoint use TLS.
-    pub(crate) fn is_secure(&self, endpoint: &Endpoint) -> bool {
-        match endpoint.security {
-            Security::Never => false,
-            Security::Optional => self.prefers_tls,
-            Security::Always => true,
-        }
-    }
-
     /// Connects, and waits for the server's first bytes.
     pub(crate) async fn dial(&self, endpoint: &Endpoint) -> io::Result<Connection> {
         let deadline = DialDeadline::after(Some(self.timeout));
-        let tls = self.is_secure(endpoint).then_some(&self.tls);
+        let tls = self.policy.is_secure(endpoint).then_some(&self.tls);
         match &endpoint.place {
             Place::Tcp { host, port } => {
                 let stream = deadline.connect_tcp((host, *port), None).await?;

@@ -4,6 +4,7 @@ use std::str::FromStr;
 
 use crate::error::Error;
 use crate::rpc::in_process::InProcess;
+use crate::secret::mask_credentials;
 
 /// Port of URLs that name none.
 const HTTP_PORT: u16 = 80;
@@ -22,9 +23,43 @@ pub struct Endpoint {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(crate) enum Security {
     Never,
-    /// If the client has TLS settings, or its first endpoint requires TLS.
+    /// [`TlsPolicy`] decides.
     Optional,
     Always,
+}
+
+/// Decides which endpoints use TLS. It is fixed by a client's configuration, and applies to all its connections.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct TlsPolicy {
+    is_default: bool,
+}
+
+impl TlsPolicy {
+    /// As in etcd's client, TLS settings or the first endpoint's scheme make TLS the default. That endpoint may be invalid.
+    #[must_use]
+    pub fn new(has_tls_settings: bool, endpoints: &[String]) -> Self {
+        let requires_tls = |text: &String| matches!(&*split_scheme(text).0, "https" | "unixs");
+        Self {
+            is_default: has_tls_settings || endpoints.first().is_some_and(requires_tls),
+        }
+    }
+
+    /// Whether `unix` endpoints and those without a scheme use TLS.
+    #[must_use]
+    pub const fn is_default(self) -> bool {
+        self.is_default
+    }
+
+    /// Whether connections to `endpoint` use TLS.
+    #[must_use]
+    pub const fn is_secure(self, endpoint: &Endpoint) -> bool {
+        match endpoint.security {
+            Security::Never => false,
+            Security::Optional => self.is_default,
+            Security::Always => true,
+        }
+    }
 }
 
 /// What is dialled.
@@ -62,7 +97,7 @@ impl FromStr for Endpoint {
 
     fn from_str(text: &str) -> Result<Self, Error> {
         let wrong = |reason| Error::Endpoint {
-            endpoint: text.to_owned(),
+            endpoint: mask_credentials(text),
             reason,
         };
         if text == InProcess::ENDPOINT {
@@ -72,11 +107,7 @@ impl FromStr for Endpoint {
                 place: Place::InProcess,
             });
         }
-        let socket = text
-            .split_once(':')
-            .filter(|(scheme, _)| matches!(*scheme, "unix" | "unixs"));
-        let (scheme, rest) = text.split_once("://").or(socket).unwrap_or(("", text));
-        let scheme = scheme.to_ascii_lowercase();
+        let (scheme, rest) = split_scheme(text);
         let (security, port) = match scheme.as_str() {
             "" => (Security::Optional, None),
             "http" => (Security::Never, Some(HTTP_PORT)),
@@ -109,6 +140,40 @@ impl FromStr for Endpoint {
             place,
         })
     }
+}
+
+/// Masks the credentials in a flag's comma-separated endpoints, so that no message can show them. Clients ignore them.
+///
+/// # Errors
+/// The list has credentials and an invalid endpoint, which may be the part of a password before a comma.
+#[doc(hidden)]
+pub fn mask_endpoints(texts: &[String]) -> Result<Vec<String>, Error> {
+    let list = texts.join(",");
+    let masked_list = mask_credentials(&list);
+    if masked_list == list {
+        return Ok(texts.to_vec());
+    }
+    let mask = |text: &String| {
+        let masked = mask_credentials(text);
+        let place = |text: &str| text.parse::<Endpoint>().map(|endpoint| endpoint.place);
+        let reason = match (place(text), place(&masked)) {
+            (Ok(given), Ok(same)) if given == same => return Ok(masked),
+            (_, Err(Error::Endpoint { reason, .. })) => reason,
+            _ => "special characters in the user name or password must be percent-encoded",
+        };
+        let endpoint = masked_list.clone();
+        Err(Error::Endpoint { endpoint, reason })
+    };
+    texts.iter().map(mask).collect()
+}
+
+/// The scheme in lower case, which is empty if there is none, and the text after it.
+fn split_scheme(text: &str) -> (String, &str) {
+    let socket = text
+        .split_once(':')
+        .filter(|(scheme, _)| matches!(*scheme, "unix" | "unixs"));
+    let (scheme, rest) = text.split_once("://").or(socket).unwrap_or(("", text));
+    (scheme.to_ascii_lowercase(), rest)
 }
 
 /// Splits `host:port`; IPv6 addresses stand in brackets.

@@ -9,6 +9,7 @@ use crate::rpc::endpoint::{Endpoint, Place};
 use crate::rpc::http2::Connection;
 use crate::rpc::status::Status;
 use crate::rpc::wire::Failure;
+use crate::secret::mask_credentials;
 
 /// How long an endpoint is passed over after it could not be reached once; twice that after the second time, and so on.
 const FIRST_REST: Duration = Duration::from_secs(1);
@@ -38,7 +39,7 @@ struct Rest {
 
 impl Link {
     pub(crate) fn new(endpoint: Endpoint, dialer: &Dialer) -> Self {
-        let scheme = if dialer.is_secure(&endpoint) {
+        let scheme = if dialer.policy.is_secure(&endpoint) {
             "https"
         } else {
             "http"
@@ -111,7 +112,7 @@ impl Link {
             Err(error) => {
                 let text = format!(
                     "connection error: desc = \"transport: Error while dialing: {}: {}\"",
-                    self.endpoint,
+                    mask_credentials(&self.endpoint.to_string()),
                     in_gos_words(&error.to_string())
                 );
                 let failure = Failure {

@@ -3,8 +3,18 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, UdpSocket};
 
+use super::error::ConfigError;
+
 /// Stands for a value that is not UTF-8. No real variable can contain NUL.
-pub(crate) const NOT_UTF8: &str = "\0";
+const NOT_UTF8: &str = "\0";
+
+/// Rejects a variable whose value was not UTF-8.
+pub(crate) fn require_utf8(name: &str, value: &str) -> Result<(), ConfigError> {
+    if value == NOT_UTF8 {
+        return Err(ConfigError::Invalid(format!("{name} is not valid UTF-8")));
+    }
+    Ok(())
+}
 
 /// Environment variables and the host's own address.
 #[derive(Clone, Default)]

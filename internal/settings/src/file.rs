@@ -9,7 +9,7 @@ mod yaml;
 use std::collections::BTreeSet;
 
 use super::argv::{self, Typed, reason};
-use super::environment::Environment;
+use super::environment::{Environment, require_utf8};
 use super::error::ConfigError;
 use super::flags::{Flags, declaration};
 use super::warning::Warning;
@@ -22,14 +22,18 @@ fn applies_with_file(flag: &str) -> bool {
 }
 
 /// The file that was asked for, by flag or by variable.
-pub(super) fn named(flags: &Flags, environment: &Environment) -> Option<String> {
+pub(super) fn named(
+    flags: &Flags,
+    environment: &Environment,
+) -> Result<Option<String>, ConfigError> {
+    if let Some(path) = flags.config_file.clone().filter(|path| !path.is_empty()) {
+        return Ok(Some(path));
+    }
     let variable = argv::variable_of("config-file");
     let mut variables = environment.variables.iter();
-    let asked = flags.config_file.clone().filter(|path| !path.is_empty());
-    asked.or_else(|| {
-        let (_, path) = variables.find(|(name, path)| *name == variable && !path.is_empty())?;
-        Some(path.clone())
-    })
+    let found = variables.find(|(name, path)| *name == variable && !path.is_empty());
+    let path = found.map(|(name, path)| require_utf8(name, path).map(|()| path.clone()));
+    path.transpose()
 }
 
 /// Reads the file at `path`.

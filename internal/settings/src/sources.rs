@@ -32,7 +32,7 @@ pub fn read(args: &[String], environment: &Environment) -> Result<Request, Confi
     if flags.version == Some(true) {
         return Ok(Request::Version(flags.compat_version.unwrap_or_default()));
     }
-    if let Some(path) = file::named(&flags, environment) {
+    if let Some(path) = file::named(&flags, environment)? {
         let (flags, warnings) = file::load(&path, &typed, environment)?;
         return Ok(Request::Run(Box::new(flags), warnings));
     }

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::argv::{self, Typed, variable_of};
+use super::environment::require_utf8;
 use super::error::ConfigError;
 use super::flags::Flags;
 use super::known;
@@ -57,9 +58,7 @@ pub(super) fn read(
             without_effect(flag, value, typed);
             continue;
         };
-        if value == crate::environment::NOT_UTF8 {
-            return Err(ConfigError::Invalid(format!("{name} is not valid UTF-8")));
-        }
+        require_utf8(&name, value)?;
         let arg = format!("--{}={value}", known.name);
         // Ignoring it could start a second cluster. Only a boolean is surely meant for a start script.
         let is_mistyped_join = flag == "join" && varve_syntax::parse_bool(value).is_err();

@@ -4,7 +4,7 @@
 use std::fmt;
 use std::path::PathBuf;
 
-use varve_client::{Config as ClientConfig, Secret};
+use varve_client::{Config as ClientConfig, Secret, mask_credentials};
 use varve_settings::flags::Flags;
 use varve_settings::{ConfigError, Warning};
 use varve_tls::TlsFiles;
@@ -66,8 +66,8 @@ impl fmt::Debug for Discovery {
                 falls_back_to_proxy,
             } => f
                 .debug_struct("Url")
-                .field("url", &without_userinfo(url))
-                .field("proxy", &proxy.as_deref().map(without_userinfo))
+                .field("url", &mask_credentials(url))
+                .field("proxy", &proxy.as_deref().map(mask_credentials))
                 .field("falls_back_to_proxy", falls_back_to_proxy)
                 .finish(),
             Self::Endpoints { client, token } => f
@@ -81,16 +81,6 @@ impl fmt::Debug for Discovery {
                 .field("service", service)
                 .finish(),
         }
-    }
-}
-
-/// Replaces the user and the password if `text` contains a URL.
-pub(crate) fn without_userinfo(text: &str) -> String {
-    match text.split_once("://") {
-        Some((scheme, rest)) if let Some((_, host)) = rest.rsplit_once('@') => {
-            format!("{scheme}://xxxxx@{host}")
-        }
-        _ => text.to_owned(),
     }
 }
 

@@ -1,38 +1,34 @@
 //! Keeps the credentials in a URL out of the messages about it.
+use varve_client::mask_credentials;
 use varve_settings::{ConfigError, Warning};
-
-const MASK: &str = "xxxxx";
 
 pub(super) fn mask_error(error: ConfigError) -> ConfigError {
     match error {
-        ConfigError::Usage(text) => ConfigError::Usage(mask(&text)),
-        ConfigError::Invalid(text) => ConfigError::Invalid(mask(&text)),
+        ConfigError::Usage(text) => ConfigError::Usage(mask_message(&text)),
+        ConfigError::Invalid(text) => ConfigError::Invalid(mask_message(&text)),
         other => other,
     }
 }
 
 pub(super) fn mask_warning(warning: Warning) -> Warning {
     match warning {
-        Warning::Unwise(text) => Warning::Unwise(mask(&text)),
+        Warning::Unwise(text) => Warning::Unwise(mask_message(&text)),
         other => other,
     }
 }
 
-/// A message quotes a URL because it is malformed, so this cannot rely on its scheme or on where its path begins.
-fn mask(message: &str) -> String {
-    let mut masked = message.to_owned();
-    let mut starts = Vec::new();
-    for word in message.split_whitespace() {
-        for (at, part) in word.split("://").enumerate() {
-            let userinfo = part.rsplit_once('@').map_or("", |(userinfo, _)| userinfo);
-            let userinfo = userinfo.trim_start_matches(['\'', '"']);
-            if userinfo.contains(':') || at > 0 && !userinfo.is_empty() {
-                masked = masked.replace(&format!("{userinfo}@"), &format!("{MASK}@"));
-                // A comma in a password splits a list, and the message then quotes the first part too.
-                starts.extend(userinfo.split_once(',').map(|(start, _)| start));
-            }
-        }
-    }
-    let starts = starts.into_iter().filter(|start| start.contains(':'));
-    starts.fold(masked, |masked, start| masked.replace(start, MASK))
+/// Masks the credentials in each word of a message.
+pub(crate) fn mask_message(message: &str) -> String {
+    let words = message.split_inclusive(char::is_whitespace);
+    let masked: String = words.clone().map(mask_credentials).collect();
+    // A comma in a password splits a list, and the message then also quotes an item that ends before the `@`.
+    let items = words
+        .filter_map(|word| word.rsplit_once('@')?.0.rsplit_once(','))
+        .flat_map(|(items, _)| items.split(','));
+    let secrets = items.filter_map(|item| Some(item.split_once(':')?.1));
+    secrets
+        .filter(|secret| !secret.is_empty())
+        .fold(masked, |masked, secret| {
+            masked.replace(&format!(":{secret}"), ":xxxxx")
+        })
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use varve_client::tls::TlsFiles;
-use varve_client::{Client, Config};
+use varve_client::{Client, Config, TlsPolicy, mask_credentials};
 
 use super::args::Global;
 
@@ -33,14 +33,16 @@ pub(crate) async fn connect_one(global: &Global) -> anyhow::Result<Client> {
 async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
     let client = Client::new(&config(&[endpoint.to_owned()], global))?;
     let connected = client.connect().await;
-    connected.with_context(|| format!("failed to connect to {endpoint}"))?;
+    connected.with_context(|| format!("failed to connect to {}", mask_credentials(endpoint)))?;
     Ok(client)
 }
 
 /// The client settings of the global flags.
 pub(crate) fn config(endpoints: &[String], global: &Global) -> Config {
+    // The first of all endpoints decides, also for a connection to another one.
+    let implied = TlsPolicy::new(false, &global.endpoints).is_default();
     Config {
-        tls: tls(global),
+        tls: tls(global).or_else(|| implied.then(TlsFiles::default)),
         user: global.user.as_deref().cloned(),
         dial_timeout: if global.dial_timeout.is_zero() {
             LONGEST_DIAL

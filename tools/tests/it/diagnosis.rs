@@ -42,7 +42,7 @@ impl Ctl {
         Self([&self.0[..], &[format!("--user={name}:secret")]].concat())
     }
 
-    fn command(&self, args: &[&str]) -> Command {
+    pub(crate) fn command(&self, args: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_varvectl"));
         command.args(&self.0).args(args);
         command

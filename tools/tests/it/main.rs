@@ -18,6 +18,7 @@ mod dump_keys;
 mod dump_snap;
 mod dump_stale;
 mod dump_wal;
+mod endpoints;
 mod forensics;
 mod live;
 mod manners;

@@ -7,21 +7,18 @@ use std::collections::HashMap;
 
 use parking_lot::Mutex;
 use tokio::task::JoinSet;
-use varve_client::{Client, Error};
+use varve_client::Client;
 
 /// A client for each of the current endpoints. They connect on first use, and require a leader.
 #[derive(Debug)]
 pub(super) struct Fanout {
     cluster: Client,
-    /// The first configured endpoint. Its scheme decides whether endpoints without one use TLS.
-    first_endpoint: String,
     members: Mutex<HashMap<String, Client>>,
 }
 
 impl Fanout {
     pub(super) fn new(cluster: Client) -> Self {
         Self {
-            first_endpoint: cluster.endpoints().into_iter().next().unwrap_or_default(),
             cluster: cluster.requiring_leader(),
             members: Mutex::default(),
         }
@@ -49,18 +46,11 @@ impl Fanout {
         for endpoint in self.cluster.endpoints() {
             let member = known.remove(&endpoint);
             // The endpoint is in use, so it is valid.
-            if let Some(member) = member.or_else(|| self.client_for(&endpoint).ok()) {
+            if let Some(member) = member.or_else(|| self.cluster.at(&endpoint).ok()) {
                 members.entry(endpoint).or_insert(member);
             }
         }
         members.values().cloned().collect()
-    }
-
-    /// Returns a new client that connects to `endpoint` with the same TLS settings as the shared one.
-    fn client_for(&self, endpoint: &str) -> Result<Client, Error> {
-        let client = self.cluster.at(&self.first_endpoint)?;
-        client.set_endpoints(&[endpoint.to_owned()])?;
-        Ok(client)
     }
 }
 

@@ -1,6 +1,7 @@
 //! The command line of `varve gateway`, and which members it names.
 use std::time::Duration;
 
+use varve_client::mask_endpoints;
 use varve_proxy::tcp::discovered;
 use varve_rpc::dns::Target;
 use varve_syntax::{parse_bool, parse_duration, split_host_port};
@@ -64,11 +65,11 @@ impl Start {
         if !found.is_empty() {
             return Ok(found.into_iter().map(|(_, target)| target).collect());
         }
-        let targets = self
-            .endpoints
+        let mut endpoints = self.endpoints.clone();
+        endpoints.retain(|endpoint| !endpoint.is_empty());
+        let endpoints = mask_endpoints(&endpoints).map_err(|error| error.to_string())?;
+        let targets: Vec<Target> = endpoints
             .iter()
-            .filter(|endpoint| !endpoint.is_empty());
-        let targets: Vec<Target> = targets
             .map(|endpoint| parse(endpoint))
             .collect::<Result<_, _>>()?;
         if targets.is_empty() {
@@ -82,7 +83,8 @@ impl Start {
 fn parse(endpoint: &str) -> Result<Target, String> {
     let (_, rest) = endpoint.split_once("://").unwrap_or(("", endpoint));
     let authority = rest.split('/').next().unwrap_or_default();
-    let target = split_host_port(authority)
+    let address = authority.rsplit('@').next().unwrap_or_default();
+    let target = split_host_port(address)
         .and_then(|(host, port)| Some(Target::new(host, port.parse().ok()?)));
     target.ok_or_else(|| format!("error parsing endpoint {endpoint:?}"))
 }
@@ -93,7 +95,7 @@ mod tests {
 
     #[test]
     fn endpoints_lose_their_scheme() {
-        for text in ["http://a:1", "https://a:1/", "a:1"] {
+        for text in ["http://a:1", "https://a:1/", "http://u:p@a:1", "a:1"] {
             assert_eq!(parse(text).unwrap().address(), "a:1");
         }
         assert_eq!(parse("[::1]:2").unwrap().address(), "[::1]:2");

@@ -2,7 +2,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use varve_client::{Client, Config as ClientConfig};
+use varve_client::{Client, Config as ClientConfig, mask_endpoints};
 use varve_proxy::grpc::Options;
 use varve_proxy::tcp::discovered;
 use varve_syntax::{parse_bool, parse_duration, parse_int, split_host_port};
@@ -283,6 +283,7 @@ impl Start {
         if endpoints.is_empty() {
             endpoints.clone_from(&self.endpoints);
             endpoints.retain(|endpoint| !endpoint.is_empty());
+            endpoints = mask_endpoints(&endpoints).map_err(|error| error.to_string())?;
         }
         let limit = |bytes: i64, default: usize| match usize::try_from(bytes) {
             Ok(bytes @ 1..) => bytes,

@@ -240,7 +240,9 @@ fn messages_hide_the_password_in_a_malformed_url() {
         "http://root:SEC/RET@host:1",
         "http://root:SEC,RET@host:1",
         "http://root:SEC@RET@host",
+        "http://root:SEC://RET@host:1",
         "root:SEC@host:1",
+        "root:SEC,RET@host:1",
     ] {
         let flags = ["join", "listen-peer-urls", "archive"];
         let errors = flags.map(|flag| parse(&[&format!("--{flag}={url}")]).unwrap_err());
@@ -267,6 +269,9 @@ fn a_mistyped_url_in_the_join_variable_does_not_create_a_cluster() {
 #[test]
 fn a_variable_that_is_not_utf8_is_an_error() {
     parse_with(&[], &env(&[("ETCD_DATA_DIR", "\u{fffd}")])).unwrap();
-    let error = parse_with(&[], &env(&[("ETCD_DATA_DIR", "\0")])).unwrap_err();
-    assert!(error.to_string().contains("not valid UTF-8"), "{error}");
+    for name in ["ETCD_DATA_DIR", "ETCD_CONFIG_FILE"] {
+        let error = parse_with(&[], &env(&[(name, "\0")])).unwrap_err();
+        let expected = format!("{name} is not valid UTF-8");
+        assert!(error.to_string().contains(&expected), "{error}");
+    }
 }

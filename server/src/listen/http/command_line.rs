@@ -1,6 +1,6 @@
 //! The command line for the debug routes, which need no credentials.
 
-use crate::config::without_userinfo;
+use varve_client::mask_credentials;
 
 const MASK: &str = "xxxxx";
 
@@ -15,7 +15,7 @@ pub(crate) fn redact(arguments: impl Iterator<Item = String>) -> Vec<String> {
         let shown = match argument.split_once('=') {
             _ if is_secret(&previous) => MASK.to_owned(),
             Some((flag, _)) if is_secret(flag) => format!("{flag}={MASK}"),
-            _ => without_userinfo(&argument),
+            _ => mask_credentials(&argument),
         };
         previous = argument;
         shown

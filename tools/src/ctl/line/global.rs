@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use varve_client::tls::TlsFiles;
-use varve_client::{Client, Config, Endpoint, Secret};
+use varve_client::{Client, Config, Endpoint, Secret, TlsPolicy, mask_endpoints};
 
 use super::certs_dir;
 use crate::ctl::failure::{Exit, Failure};
@@ -165,8 +165,10 @@ impl Global {
                 .filter(|bytes| *bytes > 0)
                 .unwrap_or(default)
         };
+        // A first endpoint that was skipped must not leave the others without TLS.
+        let implied = TlsPolicy::new(false, &self.endpoints).is_default();
         Ok(Config {
-            tls: self.tls()?,
+            tls: self.tls()?.or_else(|| implied.then(TlsFiles::default)),
             user: self.login()?,
             dial_timeout: self.dial_timeout,
             wait_for_ready: true,
@@ -189,10 +191,12 @@ impl Global {
         Ok(self.login.get_or_init(|| login).clone())
     }
 
-    /// Removes whitespace around endpoints, and empty items such as a trailing comma leaves.
-    pub(crate) fn trim_endpoints(&mut self) {
+    /// Masks the endpoints' credentials. Removes whitespace around them, and empty items such as a trailing comma leaves.
+    pub(crate) fn clean_endpoints(&mut self) -> Result<(), Failure> {
         let trimmed = self.endpoints.iter().map(|text| text.trim().to_owned());
-        self.endpoints = trimmed.filter(|text| !text.is_empty()).collect();
+        let endpoints: Vec<_> = trimmed.filter(|text| !text.is_empty()).collect();
+        self.endpoints = mask_endpoints(&endpoints).map_err(Failure::arguments)?;
+        Ok(())
     }
 
     /// Replaces the endpoints by those that `--discovery-srv` finds, if it is given.

@@ -1,0 +1,65 @@
+//! The transport and the credentials of varvectl's `--endpoints`.
+use std::io::Read as _;
+use std::net::TcpListener;
+use std::process::Stdio;
+
+use varve_testkit::{loopback_address, wait_for};
+
+use crate::diagnosis::{Ctl, builder, endpoint, start};
+
+const TLS_HANDSHAKE: u8 = 0x16;
+
+#[test]
+fn an_endpoint_without_a_scheme_uses_tls_after_one_that_requires_it() {
+    let listen = || TcpListener::bind((loopback_address(), 0)).unwrap();
+    let (silent, dir) = (listen(), tempfile::tempdir().unwrap());
+    let secure = format!("https://{}", silent.local_addr().unwrap());
+    let invalid = format!("{secure}x");
+    for (first, args) in [
+        (&secure, &["snapshot", "save", "file"][..]),
+        (&secure, &["endpoint", "status"]),
+        (&secure, &["console", "--listen=127.0.0.1:0"]),
+        (&invalid, &["get", "key"]),
+        (&invalid, &["watchers"]),
+    ] {
+        let second = listen();
+        second.set_nonblocking(true).unwrap();
+        let ctl = Ctl::at(&format!("{first},{}", second.local_addr().unwrap()));
+        let mut command = ctl.command(args);
+        command.args(["--dial-timeout=2m", "--command-timeout=2m"]);
+        command.current_dir(&dir).stdout(Stdio::null());
+        let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+        let first_byte = wait_for("a connection that sends data", || {
+            let mut byte = [0];
+            second.accept().ok()?.0.read_exact(&mut byte).ok()?;
+            Some(byte[0])
+        });
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(first_byte, TLS_HANDSHAKE, "{first} {args:?}");
+    }
+}
+
+#[test]
+fn the_password_in_an_endpoint_is_never_printed() {
+    let server = start(builder());
+    let address = endpoint(&server);
+    for (before, after, code) in [
+        ("http://root:SEC@RET", "", 0),
+        ("http://root:SEC", "x", 128),
+        ("http://root:SEC/RET", "", 128),
+        ("http://root:SEC://RET", "", 128),
+        ("http://root:SEC,RET", "", 128),
+        ("htp://root:SEC RET", "", 128),
+        ("root:SEC,RET", "", 128),
+    ] {
+        let ctl = Ctl::at(&format!("{before}@{address}{after}"));
+        let run = ctl.run(&["endpoint", "status", "--debug", "--command-timeout=1m"]);
+        let shown = format!("{}{}", run.out, run.err);
+        assert_eq!(run.code, Some(code), "{run:?}");
+        assert!(shown.contains(&format!("xxxxx@{address}")), "{shown}");
+        // `--debug` prints the name ETCDCTL_INSECURE_TRANSPORT.
+        let shown = shown.replace("INSECURE", "");
+        assert!(!shown.contains("SEC") && !shown.contains("RET"), "{shown}");
+    }
+}
