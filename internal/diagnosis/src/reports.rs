@@ -3,12 +3,32 @@
 //! A request authenticates with a token in the `Authorization` header, or with a client certificate. While
 //! authentication is enabled, every report except [`Changes`] requires the `root` role. The status is 401 for missing
 //! or invalid credentials and 403 for insufficient ones. etcd responds with 404. With `?member=ID` in hexadecimal, any
-//! other member responds with 421.
+//! other member responds with 421. Since Varve 0.3, the headers `X-Etcd-Cluster-ID` and `X-Varve-Member-ID` identify the
+//! member that responded, also in hexadecimal.
 //!
 //! `GET /varve/metrics` returns the text of `/metrics` as a JSON string, for client URLs that serve no other HTTP.
 //!
 //! Keys and prefixes are rendered by [`key_text`]. User names are not escaped.
 use serde::{Deserialize, Serialize};
+
+/// The response header with the cluster ID.
+#[doc(hidden)]
+pub const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
+/// The response header with the member ID.
+#[doc(hidden)]
+pub const MEMBER_ID_HEADER: &str = "x-varve-member-id";
+
+/// Adds the parameter that makes every member but `id` reject the request. Any member may respond for the ID 0, under
+/// which a gRPC proxy lists itself.
+#[doc(hidden)]
+#[must_use]
+pub fn for_member(path: &str, id: u64) -> String {
+    let separator = if path.contains('?') { '&' } else { '?' };
+    match id {
+        0 => path.to_owned(),
+        id => format!("{path}{separator}member={id:x}"),
+    }
+}
 
 /// `GET /varve/load`: the clients and prefixes that cost this member the most, in descending order.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

@@ -10,7 +10,7 @@ use percent_encoding::percent_decode_str;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 use tokio::time::Instant;
-use varve_diagnosis::reports::SlowLog;
+use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER, SlowLog};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use crate::member::core::Core;
@@ -178,6 +178,15 @@ impl HttpHandler for Reports {
                 header::X_CONTENT_TYPE_OPTIONS,
                 HeaderValue::from_static("nosniff"),
             );
+            let own = self.core.header();
+            for (name, id) in [
+                (CLUSTER_ID_HEADER, own.cluster_id),
+                (MEMBER_ID_HEADER, own.member_id),
+            ] {
+                if let Ok(value) = HeaderValue::try_from(format!("{id:x}")) {
+                    headers.insert(name, value);
+                }
+            }
             response
         })
     }

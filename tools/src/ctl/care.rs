@@ -3,6 +3,7 @@ pub(crate) mod console;
 pub(crate) mod doctor;
 mod gather;
 pub(crate) mod load;
+mod roster;
 pub(crate) mod slow;
 pub(crate) mod space;
 mod survey;

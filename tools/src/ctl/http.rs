@@ -5,9 +5,12 @@ use http::{HeaderValue, Request, StatusCode, header};
 use prost::Message as _;
 use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
-use varve_client::proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
+use varve_client::proto::etcdserverpb::{
+    AuthenticateRequest, AuthenticateResponse, ResponseHeader,
+};
 use varve_client::tls::{ClientTls, TlsFiles};
-use varve_client::{Code, Endpoint, Method};
+use varve_client::{Code, Endpoint, Method, TlsPolicy};
+use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 use varve_rpc::fetch::{FetchError, send_once};
 
 use super::failure::{Failure, words};
@@ -25,8 +28,7 @@ const HTTP_URLS_FLAG: &str = "--listen-client-http-urls";
 #[derive(Debug)]
 pub(crate) struct Http {
     global: Global,
-    /// Whether endpoints without a scheme are reached over TLS.
-    prefers_tls: bool,
+    policy: TlsPolicy,
     has_certificate: bool,
     tls: ClientTls,
     timeout: Duration,
@@ -54,6 +56,8 @@ pub(crate) struct Reply {
     pub(crate) body: String,
     /// The server's certificate chain in DER, leaf first. Empty without TLS.
     pub(crate) certificates: Vec<Vec<u8>>,
+    /// The cluster ID and member ID of a report. Varve 0.2 does not send them.
+    pub(crate) sender: Option<ResponseHeader>,
 }
 
 /// The HTTP status, if the server responded, and the reason for the failure.
@@ -65,17 +69,9 @@ impl Http {
     pub(crate) fn new(global: &Global) -> Result<Self, Failure> {
         let files = global.tls()?;
         let tls = files.clone().unwrap_or_else(TlsFiles::default).client();
-        // The gRPC client skips invalid endpoints too.
-        let first = global
-            .endpoints
-            .iter()
-            .find(|e| e.parse::<Endpoint>().is_ok());
-        let first = first.map(|e| e.to_ascii_lowercase());
-        let starts_secure =
-            first.is_some_and(|e| e.starts_with("https:") || e.starts_with("unixs:"));
         Ok(Self {
             global: global.clone(),
-            prefers_tls: files.is_some() || starts_secure,
+            policy: TlsPolicy::new(files.is_some(), &global.endpoints),
             has_certificate: files.is_some_and(|files| !files.cert.as_os_str().is_empty()),
             tls: tls.map_err(Failure::arguments)?,
             timeout: global.command_timeout,
@@ -91,26 +87,8 @@ impl Http {
     /// Whether any endpoint uses TLS. Commands then avoid the plaintext URLs that members advertise.
     pub(crate) fn requires_tls(&self) -> bool {
         let endpoints = self.global.endpoints.iter();
-        let mut valid = endpoints.filter(|endpoint| endpoint.parse::<Endpoint>().is_ok());
-        valid.any(|endpoint| self.is_secure(endpoint))
-    }
-
-    /// Makes the use of TLS explicit, because `Client::at` does not inherit it from the first endpoint.
-    pub(crate) fn with_scheme(&self, endpoint: &str) -> String {
-        match (&*scheme(endpoint), endpoint.split_once(':')) {
-            _ if !self.is_secure(endpoint) => endpoint.to_owned(),
-            ("https" | "unixs", _) => endpoint.to_owned(),
-            ("unix", Some((_, path))) => format!("unixs:{path}"),
-            _ => format!("https://{endpoint}"),
-        }
-    }
-
-    fn is_secure(&self, endpoint: &str) -> bool {
-        match &*scheme(endpoint) {
-            "https" | "unixs" => true,
-            "http" if endpoint.contains("://") => false,
-            _ => self.prefers_tls,
-        }
+        let mut valid = endpoints.filter_map(|text| text.parse::<Endpoint>().ok());
+        valid.any(|endpoint| self.policy.is_secure(&endpoint))
     }
 
     /// Gets `path` from an endpoint without a token.
@@ -149,6 +127,15 @@ impl Http {
         endpoint: &str,
         path: &str,
     ) -> Result<T, HttpError> {
+        Ok(self.report_with_sender(endpoint, path).await?.0)
+    }
+
+    /// Like [`Self::report`], and also returns [`Reply::sender`].
+    pub(crate) async fn report_with_sender<T: DeserializeOwned>(
+        &self,
+        endpoint: &str,
+        path: &str,
+    ) -> Result<(T, Option<ResponseHeader>), HttpError> {
         // Boxed to keep the callers' futures small.
         let reply = Box::pin(self.get_authenticated(endpoint, path)).await;
         let reply = reply.map_err(|(status, reason)| {
@@ -161,7 +148,8 @@ impl Http {
             (status, reason)
         })?;
         let invalid = |error| text::line(&format!("failed to parse the response: {error}"));
-        serde_json::from_str(&reply.body).map_err(|error| (None, invalid(error)))
+        let report = serde_json::from_str(&reply.body).map_err(|error| (None, invalid(error)))?;
+        Ok((report, reply.sender))
     }
 
     async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<Reply, HttpError> {
@@ -248,7 +236,8 @@ impl Http {
         path: &str,
         token: Option<&str>,
     ) -> Result<(StatusCode, Reply), Error> {
-        let address = endpoint.parse::<Endpoint>()?.address();
+        let parsed: Endpoint = endpoint.parse()?;
+        let address = parsed.address();
         let is_unix = matches!(&*scheme(endpoint), "unix" | "unixs");
         let authority = if is_unix { "localhost" } else { &address };
         let mut request = Request::get(path).header(header::HOST, authority);
@@ -258,7 +247,7 @@ impl Http {
             token.set_sensitive(true);
             request = request.header(header::AUTHORIZATION, token);
         }
-        let scheme = if self.is_secure(endpoint) {
+        let scheme = if self.policy.is_secure(&parsed) {
             "https"
         } else {
             "http"
@@ -267,9 +256,16 @@ impl Http {
         let socket = is_unix.then(|| address.into());
         let (response, certificates) =
             send_once(origin, socket, self.tls.clone(), request.body(())?).await?;
-        let date = response.headers().get(header::DATE);
+        let field = |name: &str| response.headers().get(name)?.to_str().ok();
+        let id = |name| u64::from_str_radix(field(name)?, 16).ok();
+        let ids = id(CLUSTER_ID_HEADER).zip(id(MEMBER_ID_HEADER));
         let reply = Reply {
-            date: date.and_then(|date| Some(date.to_str().ok()?.to_owned())),
+            sender: ids.map(|(cluster_id, member_id)| ResponseHeader {
+                cluster_id,
+                member_id,
+                ..ResponseHeader::default()
+            }),
+            date: field(header::DATE.as_str()).map(str::to_owned),
             received: SystemTime::now(),
             body: String::from_utf8_lossy(response.body()).into_owned(),
             certificates,

@@ -1,8 +1,8 @@
 //! `varvectl doctor` with more than one cluster, at a standby, and where the client URLs are unreachable.
-use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::{Shutdown, TcpListener, TcpStream};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 
-use serde_json::json;
+use serde_json::{Value, json};
 use varve_server::Server;
 use varve_testkit::{CLIENT_PORT, HttpRequest, PEER_PORT, TIMEOUT, loopback_address, wait_for};
 
@@ -81,6 +81,7 @@ fn one_member_at_two_addresses_is_listed_once_with_its_program() {
     let report = ctl.json(&["doctor", "--command-timeout=1m"]);
     let members = report["members"].as_array().unwrap();
     assert_eq!(members.len(), 1, "{report}");
+    assert!(!report.to_string().contains("Largest key"), "{report}");
     assert_eq!(
         json!([
             members[0]["id"],
@@ -219,6 +220,39 @@ fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     assert!(format!("{load:?}").contains("leads to member"), "{load:?}");
 }
 
+/// Forwards each connection to the next of `targets`, and passes the data in both directions through `edit`.
+fn relay(
+    listener: TcpListener,
+    targets: impl Iterator<Item = SocketAddr> + Send + 'static,
+    edit: fn(&mut [u8]),
+) {
+    std::thread::spawn(move || {
+        for (near, target) in listener.incoming().flatten().zip(targets) {
+            let far = TcpStream::connect(target).unwrap();
+            let copies = (near.try_clone().unwrap(), far.try_clone().unwrap());
+            for (mut from, mut to) in [(near, copies.1), (far, copies.0)] {
+                std::thread::spawn(move || {
+                    let mut buffer = [0; 4096];
+                    while let Ok(length @ 1..) = from.read(&mut buffer) {
+                        edit(&mut buffer[..length]);
+                        drop(to.write_all(&buffer[..length]));
+                    }
+                    drop(to.shutdown(Shutdown::Write));
+                });
+            }
+        }
+    });
+}
+
+/// The members in the `watchers` report, in order, and its errors.
+fn reported(endpoints: &[&str], flags: &[&str]) -> (Vec<String>, Value) {
+    let args = ["watchers", "--dial-timeout=1m", "--command-timeout=1m"];
+    let report = Ctl::at(&endpoints.join(",")).json(&[&args, flags].concat());
+    let members = report["members"].as_array().unwrap().iter();
+    let names = members.map(|it| it["member"].as_str().unwrap().to_owned());
+    (names.collect(), report["errors"].clone())
+}
+
 #[test]
 fn reports_reach_every_member_behind_a_load_balancer() {
     let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
@@ -231,18 +265,7 @@ fn reports_reach_every_member_behind_a_load_balancer() {
     let [a, b] = [0, 1].map(|at| servers[at].client_addr().unwrap());
     // Whichever member is asked for, the first requests go to `a`, and the following ones to either.
     let targets = [a, a].into_iter().chain([a, b, b].into_iter().cycle());
-    std::thread::spawn(move || {
-        for (near, target) in listener.incoming().flatten().zip(targets) {
-            let far = TcpStream::connect(target).unwrap();
-            let copies = (near.try_clone().unwrap(), far.try_clone().unwrap());
-            for (mut from, mut to) in [(near, copies.1), (far, copies.0)] {
-                std::thread::spawn(move || {
-                    drop(std::io::copy(&mut from, &mut to));
-                    drop(to.shutdown(Shutdown::Write));
-                });
-            }
-        }
-    });
+    relay(listener, targets, |_| {});
     let load = at(&servers[..1]).run(&["load", "--cluster", "--command-timeout=1m"]);
     assert_eq!(load.code, Some(0), "{load:?}");
 }
@@ -260,8 +283,94 @@ fn a_members_grpc_and_http_urls_count_once() {
 
 #[test]
 fn reports_do_not_merge_two_clusters() {
+    let url = || format!("http://{}:{CLIENT_PORT}", loopback_address());
+    let [a, b, a_http, b_http] = [url(), url(), url(), url()];
+    let _servers = [("a", &a, &a_http), ("b", &b, &b_http)].map(|(name, grpc, http)| {
+        let member = builder().name(name).client_url(grpc);
+        start(member.flag("listen-client-http-urls", http))
+    });
+    for (first, second, flags, name) in [
+        (&a, &b, &[][..], "a"),
+        (&a, &b, &["--cluster"], "a"),
+        (&b, &a, &["--cluster"], "b"),
+        (&a_http, &b_http, &[], &a_http),
+        (&a_http, &b, &[], &a_http),
+    ] {
+        let error = "it is not in the other endpoints' cluster; run varvectl doctor";
+        let errors = json!([{"endpoint": second, "error": error}]);
+        assert_eq!(
+            reported(&[first, second], flags),
+            (vec![name.to_owned()], errors)
+        );
+    }
+    let top =
+        Ctl::at(&format!("{a},{b}")).run(&["top", "--dial-timeout=1m", "--command-timeout=1m"]);
+    let error = format!("{b}: it is not in the other endpoints' cluster");
+    assert!(top.code == Some(1) && top.err.contains(&error), "{top:?}");
+}
+
+/// A clone of `a` has its IDs and its first member list, like a member that was cut off before `b` joined.
+#[test]
+fn a_stale_member_list_hides_no_member_from_the_reports() {
+    let a = start(builder().name("a"));
+    let clone = builder()
+        .name("a")
+        .flag("initial-advertise-peer-urls", a.peer_url());
+    let stale = start(clone.flag("advertise-client-urls", a.client_url()));
+    assert_eq!(stale.member_id(), a.member_id());
+    let b = builder()
+        .name("b")
+        .flag("serve-as-learner", true)
+        .bind()
+        .unwrap();
+    let (a_peer, b_peer) = (a.peer_url().to_string(), b.peer_url().to_string());
+    let ctl = Ctl::at(&endpoint(&a));
+    ctl.good(&[
+        "member",
+        "add",
+        "b",
+        "--learner",
+        "--peer-urls",
+        &b_peer,
+        "--command-timeout=1m",
+    ]);
+    let b = b.join(&format!("a={a_peer},b={b_peer}")).unwrap();
+    b.wait_ready(TIMEOUT).unwrap();
+    wait_for("the client URL of b", || {
+        let list = ctl.run(&["member", "list"]).out;
+        list.contains(&endpoint(&b)).then_some(())
+    });
+
+    let (stale, b) = (endpoint(&stale), endpoint(&b));
+    let (names, errors) = reported(&[&stale], &["--cluster"]);
+    assert_eq!((names.join(","), errors), ("a,b".to_owned(), json!([])));
+    let (names, errors) = reported(&[&stale, &b], &[]);
+    assert_eq!((names.len(), errors), (2, json!([])));
+}
+
+/// The relay renames the response headers that Varve 0.2 lacks.
+#[test]
+fn a_member_of_varve_0_2_is_identified_over_grpc() {
     let servers = ["a", "b"].map(|name| start(builder().name(name)));
-    let run = at(&servers).run(&["space", "--command-timeout=1m"]);
-    assert_eq!(run.code, Some(1), "{run:?}");
-    assert!(run.err.contains("not in the other endpoints'"), "{run:?}");
+    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let old = listener.local_addr().unwrap().to_string();
+    let target = servers[0].client_addr().unwrap();
+    relay(listener, std::iter::repeat(target), |data| {
+        for name in [&b"x-etcd-cluster-id"[..], b"x-varve-member-id"] {
+            let mut windows = data.windows(name.len());
+            if let Some(at) = windows.position(|it| it.eq_ignore_ascii_case(name)) {
+                data[at] = b'y';
+            }
+        }
+    });
+    let [a, b] = servers.each_ref().map(endpoint);
+    assert_eq!(
+        reported(&[&old, &a], &[]),
+        (vec!["a".to_owned()], json!([]))
+    );
+    let (names, errors) = reported(&[&b, &old], &[]);
+    assert_eq!(
+        (names, &errors[0]["endpoint"]),
+        (vec!["b".to_owned()], &json!(old))
+    );
 }

@@ -5,7 +5,7 @@ use futures_util::future::{join, join_all, select_ok};
 use serde::de::DeserializeOwned;
 use tokio::time::timeout;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest};
-use varve_diagnosis::reports::key_bytes;
+use varve_diagnosis::reports::{for_member, key_bytes};
 use varve_diagnosis::{name_of, usable_urls};
 
 use crate::site::Site;
@@ -104,8 +104,7 @@ async fn fetch_from<T: DeserializeOwned>(
     token: Option<&str>,
 ) -> Result<T, Absent> {
     // Several members may advertise one URL.
-    let separator = if path.contains('?') { '&' } else { '?' };
-    let path = &format!("{path}{separator}member={:x}", member.id);
+    let path = &for_member(path, member.id);
     let urls = match usable_urls(member, site.requires_tls(visit)) {
         Ok(urls) => urls.into_iter(),
         Err(why) => return parse(path, Err((502, why))),

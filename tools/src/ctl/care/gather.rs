@@ -7,20 +7,18 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
-use varve_client::proto::etcdserverpb::{Member, MemberListRequest, MemberListResponse};
-use varve_client::{Client, Code, Config, Endpoint, Error};
-use varve_diagnosis::reports::key_bytes;
+use varve_client::proto::etcdserverpb::{Member, MemberListResponse, ResponseHeader};
+use varve_client::{Client, Endpoint};
+use varve_diagnosis::reports::{for_member, key_bytes};
 use varve_diagnosis::{name_of, usable_urls};
 
+use super::roster::{Roster, list_at, list_members};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
-use crate::ctl::line::global::connect;
 use crate::ctl::output::text::{line, word};
 use crate::ctl::output::{Columns, Format, say, say_json, tell};
 
-/// How long a member that has just sent its report may take to list the members.
-const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 const MISDIRECTED_REQUEST: u16 = 421;
 /// A random choice among five members misses one this often less than once in a thousand times.
 const MAX_ATTEMPTS: u32 = 32;
@@ -42,6 +40,8 @@ pub(super) struct MemberReport<T> {
     /// The member's name, or its endpoint if the name is unknown.
     pub(super) member: String,
     pub(super) endpoint: String,
+    /// 0 if unknown.
+    pub(super) id: u64,
     pub(super) report: T,
 }
 
@@ -57,8 +57,8 @@ pub(super) struct Gathered<T> {
     command: &'static str,
     pub(super) reports: Vec<MemberReport<T>>,
     errors: Vec<MemberError>,
-    /// The endpoints that were skipped because an earlier one has the same member ID.
-    duplicates: Vec<String>,
+    warnings: Vec<String>,
+    roster: Roster,
     /// The members that no endpoint refers to. `None` if the member list is unavailable.
     not_queried: Option<Vec<String>>,
 }
@@ -105,98 +105,84 @@ impl Selection {
             .form
             .require(command, &[Format::Simple, Format::Table, Format::Json])?;
         // Prompts for the password, if needed, before any timeout starts.
-        let config = context.global.config()?;
-        let anonymous = connect(&Config {
-            user: None,
-            ..config
-        })?;
-        let clients = [
-            anonymous.with_timeout(context.global.command_timeout),
-            context.client()?,
-        ];
-        let http = Http::new(&context.global)?.with_timeout(timeout);
+        let query = Query {
+            clients: [context.anonymous_client()?, context.client()?],
+            http: Http::new(&context.global)?.with_timeout(timeout),
+            path,
+        };
         let mut gathered = Gathered {
             command,
             reports: Vec::new(),
             errors: Vec::new(),
-            duplicates: Vec::new(),
+            warnings: Vec::new(),
+            roster: Roster::default(),
             not_queried: None,
         };
+        let endpoints = &context.global.endpoints;
         if self.cluster {
-            let members = checked(&clients[0], list_members(&clients).await)?.members;
-            gathered.query_members(&http, &members, path).await;
+            gathered.query_cluster(&query, endpoints).await?;
         } else {
-            let endpoints = &context.global.endpoints;
-            gathered
-                .query_endpoints(&http, &clients, endpoints, path)
-                .await;
+            gathered.query_endpoints(&query, endpoints).await;
         }
+        gathered.name_reports();
         Ok(gathered)
     }
 }
 
-/// Tries without credentials first, because logging in needs quorum.
-async fn list_members([anonymous, client]: &[Client; 2]) -> Result<MemberListResponse, Error> {
-    let request = || MemberListRequest {
-        linearizable: false,
-    };
-    match anonymous.member_list(request()).await {
-        Err(error) if error.code() != Some(Code::DeadlineExceeded) => {
-            client.member_list(request()).await
+struct Query<'a> {
+    /// Without and with credentials.
+    clients: [Client; 2],
+    http: Http,
+    path: &'a str,
+}
+
+/// A report, its sender's IDs (0 if unknown) and the member list at the same URL, or an error.
+type Outcome<T> = Result<(T, ResponseHeader, MemberListResponse), String>;
+
+impl Query<'_> {
+    /// Gets the report of member `id`, or of any member for the ID 0.
+    async fn get<T: DeserializeOwned>(&self, url: &str, id: u64) -> Outcome<T> {
+        let (mut report, sender) = self.report(url, id).await?;
+        let list = list_at(&self.clients, url).await.unwrap_or_default();
+        // Varve 0.2 identifies itself only over gRPC, which a load balancer may have passed to another member.
+        let mut ids = sender.or(list.header).unwrap_or_default();
+        if id != 0 {
+            ids.member_id = id;
+        } else if sender.is_none() && ids.member_id != 0 {
+            (report, _) = self.report(url, ids.member_id).await?;
         }
-        outcome => outcome,
+        Ok((report, ids, list))
     }
-}
 
-/// The member list as served by `endpoint`.
-async fn list_at([anonymous, client]: &[Client; 2], endpoint: &str) -> Option<MemberListResponse> {
-    let at = |client: &Client| Some(client.at(endpoint).ok()?.with_timeout(LIST_TIMEOUT));
-    list_members(&[at(anonymous)?, at(client)?]).await.ok()
-}
-
-/// Adds the parameter that makes every member but `id` reject the request.
-fn for_member(path: &str, id: u64) -> String {
-    let separator = if path.contains('?') { '&' } else { '?' };
-    format!("{path}{separator}member={id:x}")
-}
-
-/// Gets a report and its member's ID, which is `None` if the server ignores the parameter.
-///
-/// No member has the ID 0, and the rejection names the right one. Unlike gRPC, this works for learners and HTTP-only ports.
-async fn identified_report<T: DeserializeOwned>(
-    http: &Http,
-    url: &str,
-    path: &str,
-) -> Result<(T, Option<u64>), String> {
-    let reason = match http.report(url, &for_member(path, 0)).await {
-        Ok(report) => return Ok((report, None)),
-        Err((Some(MISDIRECTED_REQUEST), reason)) => reason,
-        Err((_, reason)) => return Err(reason),
-    };
-    let named = reason.split_once("leads to member ");
-    let id = named.and_then(|(_, id)| u64::from_str_radix(id.trim_end(), 16).ok());
-    let id = id.ok_or(reason)?;
-    Ok((report_of(http, url, path, id).await?, Some(id)))
-}
-
-/// Gets the report of member `id`. Behind a load balancer, other members may reject the request, so it is repeated.
-async fn report_of<T: DeserializeOwned>(
-    http: &Http,
-    url: &str,
-    path: &str,
-    id: u64,
-) -> Result<T, String> {
-    // A gRPC proxy lists itself without an ID.
-    let path = match id {
-        0 => path.to_owned(),
-        id => for_member(path, id),
-    };
-    let mut attempts = 1;
-    loop {
-        match http.report(url, &path).await {
-            Err((Some(MISDIRECTED_REQUEST), _)) if attempts < MAX_ATTEMPTS => attempts += 1,
-            outcome => return outcome.map_err(|(_, reason)| reason),
+    /// Repeats the request while a load balancer passes it to other members.
+    async fn report<T: DeserializeOwned>(
+        &self,
+        url: &str,
+        id: u64,
+    ) -> Result<(T, Option<ResponseHeader>), String> {
+        let (path, mut attempts) = (for_member(self.path, id), 1);
+        loop {
+            match self.http.report_with_sender(url, &path).await {
+                Err((Some(MISDIRECTED_REQUEST), _)) if attempts < MAX_ATTEMPTS => attempts += 1,
+                outcome => return outcome.map_err(|(_, reason)| reason),
+            }
         }
+    }
+
+    /// The response at the first of the member's URLs that works, or else each URL's error.
+    async fn member<T: DeserializeOwned>(&self, member: &Member) -> Vec<(String, Outcome<T>)> {
+        let urls = match usable_urls(member, self.http.requires_tls()) {
+            Ok(urls) => urls,
+            Err(error) => return vec![(member.client_urls.join(","), Err(error))],
+        };
+        let mut errors = Vec::new();
+        for url in urls {
+            match self.get(url, member.id).await {
+                Ok(response) => return vec![(url.clone(), Ok(response))],
+                error => errors.push((url.clone(), error)),
+            }
+        }
+        errors
     }
 }
 
@@ -207,118 +193,97 @@ fn advertises(member: &Member, endpoint: &str) -> bool {
 }
 
 impl<T: DeserializeOwned> Gathered<T> {
-    async fn query_members(&mut self, http: &Http, members: &[Member], path: &str) {
-        // A member that has never started has no URL and no clients, and yields neither a report nor an error.
-        let queries = members.iter().map(|member| async move {
-            let mut errors = Vec::new();
-            let urls = usable_urls(member, http.requires_tls()).map_err(|error| {
-                let endpoint = member.client_urls.join(",");
-                vec![MemberError { endpoint, error }]
-            })?;
-            for url in urls {
-                let endpoint = url.clone();
-                match report_of::<T>(http, url, path, member.id).await {
-                    Ok(report) => {
-                        let member = name_of(member);
-                        return Ok(MemberReport {
-                            member,
-                            endpoint,
-                            report,
-                        });
-                    }
-                    Err(error) => errors.push(MemberError { endpoint, error }),
-                }
+    /// Queries the members that the endpoints list, then those that only these members list.
+    async fn query_cluster(
+        &mut self,
+        query: &Query<'_>,
+        endpoints: &[String],
+    ) -> Result<(), Failure> {
+        for (endpoint, error) in self.roster.add_endpoints(&query.clients, endpoints).await {
+            self.errors.push(MemberError { endpoint, error });
+        }
+        if self.roster.0.members.is_empty() {
+            // Waits for any endpoint, and explains why none responds.
+            let list = checked(&query.clients[0], list_members(&query.clients).await)?;
+            self.roster
+                .add(list)
+                .map_err(|error| Failure::new(Exit::Error, error))?;
+        }
+        let mut queried = HashSet::new();
+        loop {
+            let new = self.started().filter(|member| queried.insert(member.id));
+            let outcomes = join_all(new.map(|member| query.member(member))).await;
+            if outcomes.is_empty() {
+                break;
             }
-            Err(errors)
-        });
-        for outcome in join_all(queries).await {
-            match outcome {
-                Ok(report) => self.reports.push(report),
-                Err(errors) => self.errors.extend(errors),
+            for (url, outcome) in outcomes.into_iter().flatten() {
+                self.add(url, outcome);
             }
         }
         self.not_queried = Some(Vec::new());
+        Ok(())
     }
 
-    async fn query_endpoints(
-        &mut self,
-        http: &Http,
-        clients: &[Client; 2],
-        endpoints: &[String],
-        path: &str,
-    ) {
-        let queries = endpoints.iter().map(|endpoint| async move {
-            let (report, id) = identified_report::<T>(http, endpoint, path).await?;
-            let list = list_at(clients, &http.with_scheme(endpoint)).await;
-            let header = list.as_ref().and_then(|list| list.header);
-            Ok::<_, String>((report, id.or(header.map(|it| it.member_id)), list))
-        });
-        let outcomes = join_all(queries).await;
-        let lists = outcomes
-            .iter()
-            .flatten()
-            .filter_map(|(_, _, list)| list.as_ref());
-        let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
-        let cluster = lists.clone().next().map(cluster_id);
-        // A member that is cut off has an outdated list, so this takes the members of all lists.
-        let members = cluster.map(|cluster| {
-            let own = lists.filter(|list| cluster_id(list) == cluster);
-            let mut ids = HashSet::new();
-            let all = own.flat_map(|list| &list.members);
-            all.filter(|it| ids.insert(it.id))
-                .cloned()
-                .collect::<Vec<_>>()
-        });
-        let is_foreign =
-            |id: Option<u64>, list: Option<&MemberListResponse>| match (list, id, &members) {
-                (Some(list), ..) => Some(cluster_id(list)) != cluster,
-                (None, Some(id), Some(members)) => members.iter().all(|it| it.id != id),
-                _ => false,
-            };
-        let mut queried = HashSet::new();
+    async fn query_endpoints(&mut self, query: &Query<'_>, endpoints: &[String]) {
+        let outcomes = join_all(endpoints.iter().map(|endpoint| query.get(endpoint, 0))).await;
         for (endpoint, outcome) in endpoints.iter().cloned().zip(outcomes) {
-            let outcome = outcome.and_then(|(report, id, list)| {
-                if is_foreign(id, list.as_ref()) {
-                    return Err(
-                        "it is not in the other endpoints' cluster; run varvectl doctor".to_owned(),
-                    );
-                }
-                Ok((report, id))
-            });
-            let (report, id) = match outcome {
-                Ok(found) => found,
-                Err(error) => {
-                    self.errors.push(MemberError { endpoint, error });
-                    continue;
-                }
-            };
-            // Two endpoints of one member must not count twice.
-            let is_new = match id {
-                Some(id) => queried.insert(id),
-                None => self.reports.iter().all(|it| it.endpoint != endpoint),
-            };
-            if is_new {
-                let member = members.iter().flatten().find(|it| Some(it.id) == id);
-                let member = member.map_or_else(|| endpoint.clone(), name_of);
-                self.reports.push(MemberReport {
-                    member,
-                    endpoint,
-                    report,
-                });
-            } else {
-                self.duplicates.push(endpoint);
-            }
+            self.add(endpoint, outcome);
         }
-        self.not_queried = members.map(|members| {
-            let missing = members.iter().filter(|member| {
-                let has_failed = self
+        let missing = self.started().filter(|member| {
+            self.reports.iter().all(|it| it.id != member.id)
+                && !self
                     .errors
                     .iter()
-                    .any(|it| advertises(member, &it.endpoint));
-                !member.client_urls.is_empty() && !queried.contains(&member.id) && !has_failed
-            });
-            missing.map(name_of).collect()
+                    .any(|it| advertises(member, &it.endpoint))
         });
+        let missing = missing.map(name_of).collect();
+        self.not_queried = (!self.roster.0.members.is_empty()).then_some(missing);
+    }
+
+    fn add(&mut self, endpoint: String, outcome: Outcome<T>) {
+        let outcome = outcome.and_then(|(report, sender, list)| {
+            self.roster.check(sender)?;
+            self.roster.add(list)?;
+            Ok((report, sender.member_id))
+        });
+        let (report, id) = match outcome {
+            Ok(found) => found,
+            Err(error) => return self.errors.push(MemberError { endpoint, error }),
+        };
+        let is_same = |it: &MemberReport<T>| it.id == id && (id != 0 || it.endpoint == endpoint);
+        if self.reports.iter().any(is_same) {
+            self.warnings.push(format!(
+                "skipped {endpoint}, which has the same member ID as an earlier endpoint"
+            ));
+        } else {
+            let member = endpoint.clone();
+            self.reports.push(MemberReport {
+                member,
+                endpoint,
+                id,
+                report,
+            });
+        }
+    }
+
+    /// A member that has never started has no URL and no clients.
+    fn started(&self) -> impl Iterator<Item = &Member> {
+        let members = self.roster.0.members.iter();
+        members.filter(|member| !member.client_urls.is_empty())
+    }
+
+    fn name_reports(&mut self) {
+        let is_merged = self.reports.len() > 1;
+        for report in &mut self.reports {
+            if let Some(member) = self.roster.0.members.iter().find(|it| it.id == report.id) {
+                report.member = name_of(member);
+            } else if report.id == 0 && is_merged {
+                self.warnings.push(format!(
+                    "failed to identify {}, which may be a duplicate or in another cluster",
+                    report.endpoint
+                ));
+            }
+        }
     }
 }
 
@@ -372,10 +337,8 @@ impl<T> Gathered<T> {
             say(sections.collect::<Vec<_>>().join("\n\n"))?;
         }
         let command = self.command;
-        for endpoint in &self.duplicates {
-            tell(line(&format!(
-                "Warning: skipped {endpoint}, which has the same member ID as an earlier endpoint"
-            )))?;
+        for warning in &self.warnings {
+            tell(line(&format!("Warning: {warning}")))?;
         }
         for MemberError { endpoint, error } in &self.errors {
             tell(line(&format!(

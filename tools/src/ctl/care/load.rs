@@ -238,6 +238,7 @@ mod tests {
         MemberReport {
             member: String::new(),
             endpoint: String::new(),
+            id: 0,
             report: serde_json::from_value(report).unwrap(),
         }
     }

@@ -9,9 +9,10 @@ use varve_client::Client;
 use varve_diagnosis::{Bucket, Metrics};
 use varve_syntax::human_bytes;
 
+use super::roster::Roster;
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
-use crate::ctl::failure::Failure;
+use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
 use crate::ctl::output::text::line;
 use crate::ctl::output::{Format, say_json};
@@ -48,17 +49,17 @@ impl Drop for Screen {
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let is_json = context.form.format == Format::Json;
-        let client = context.client()?;
+        let clients = [context.anonymous_client()?, context.client()?];
         let http = Http::new(&context.global)?;
         let screen = (!is_json && std::io::stdout().is_terminal()).then(Screen::open);
         let screen = screen.transpose()?;
-        let mut before = look(context, &client, &http).await?;
+        let mut before = look(context, &clients, &http).await?;
         loop {
             tokio::select! {
                 interrupted = tokio::signal::ctrl_c() => return Ok(interrupted?),
                 () = tokio::time::sleep(self.interval) => {}
             }
-            let now = look(context, &client, &http).await?;
+            let now = look(context, &clients, &http).await?;
             let seconds = now.at.duration_since(before.at).as_secs_f64();
             let rows = rows(&before, &now, seconds);
             if is_json {
@@ -85,10 +86,24 @@ struct Look {
     seen: Vec<Seen>,
 }
 
-async fn look(context: &Context, client: &Client, http: &Http) -> Result<Look, Failure> {
-    let members = survey::members(client).await?;
+async fn look(context: &Context, clients: &[Client; 2], http: &Http) -> Result<Look, Failure> {
+    let (client, mut roster) = (&clients[1], Roster::default());
+    let list = survey::members(client).await?;
+    let mut rejected = roster
+        .add_endpoints(clients, &context.global.endpoints)
+        .await;
+    rejected.extend(
+        roster
+            .add(list)
+            .err()
+            .map(|error| ("an endpoint".to_owned(), error)),
+    );
+    if let Some((endpoint, error)) = rejected.first() {
+        let text = format!("failed to list the members of {endpoint}: {error}");
+        return Err(Failure::new(Exit::Error, text));
+    }
     Ok(Look {
-        seen: survey::look(context, client, http, &members).await,
+        seen: survey::look(context, client, http, &roster.0).await,
         at: Instant::now(),
     })
 }

@@ -132,10 +132,7 @@ fn describe_report(space: &Space) -> Vec<Finding> {
             size_per_second(entry.growth_bytes_per_second),
         )
     });
-    std::iter::once(heading)
-        .chain(rows)
-        .map(Finding::good)
-        .collect()
+    section(heading, rows)
 }
 
 fn describe_estimate(groups: HashMap<Vec<u8>, Group>, is_whole: bool) -> Vec<Finding> {
@@ -151,10 +148,13 @@ fn describe_estimate(groups: HashMap<Vec<u8>, Group>, is_whole: bool) -> Vec<Fin
         let name = prefix_name(name);
         format!("  {name}: {bytes}, key count {keys}, average version {each}")
     });
-    std::iter::once(heading)
-        .chain(rows)
-        .map(Finding::good)
-        .collect()
+    section(heading, rows)
+}
+
+/// The rows under their heading, or nothing if there are none.
+fn section(heading: String, rows: impl ExactSizeIterator<Item = String>) -> Vec<Finding> {
+    let heading = (rows.len() > 0).then_some(heading);
+    heading.into_iter().chain(rows).map(Finding::good).collect()
 }
 
 /// Groups of the first `limit` keys, and whether those are all.

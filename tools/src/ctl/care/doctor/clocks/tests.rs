@@ -22,6 +22,7 @@ fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
             received,
             body: String::new(),
             certificates: Vec::new(),
+            sender: None,
         }),
         metrics: Metrics::default(),
     };
