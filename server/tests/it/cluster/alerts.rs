@@ -57,8 +57,12 @@ const OUTAGES: [(&str, Outage); 14] = [
     ("Noisy: sorts of 100,000 keys by value", |m| {
         m.flood(Load::Sort);
     }),
-    ("Noisy: transactions of 100 puts", |m| m.flood(Load::Batch)),
-    ("Noisy: puts of 100 KB", |m| m.flood(Load::LargePut)),
+    ("Noisy: transactions of 100 puts", |m| {
+        m.flood_stalled_log(Load::Batch);
+    }),
+    ("Noisy: puts of 100 KB", |m| {
+        m.flood_stalled_log(Load::LargePut);
+    }),
 ];
 
 #[derive(Clone, Copy)]
@@ -276,6 +280,7 @@ impl Monitored {
         self.restart(&[seat]);
     }
 
+    /// For requests that cost far more to run than to receive, so that they queue on any machine.
     fn flood(&mut self, load: Load) {
         let seat = self.group.leader();
         block_on(async {
@@ -290,6 +295,32 @@ impl Monitored {
         self.expect(&alert);
         drop(requests);
         self.group.wait_healthy(seat);
+    }
+
+    /// For writes that queue only while the log is slower than the connection. An unoptimized member takes longer to
+    /// receive them than to apply them, so this freezes the other members.
+    fn flood_stalled_log(&mut self, load: Load) {
+        let seat = self.group.leader();
+        let alert = self.quiet_member("VarveOverloaded", seat);
+        let signal_others = |signal| {
+            for other in ALL.into_iter().filter(|other| *other != seat) {
+                self.group.seats[other].signal(signal);
+            }
+        };
+        signal_others(Signal::STOP);
+        // After the loss of the leader, the window admits at most 750 transactions, or 110 puts.
+        let in_flight = if matches!(load, Load::Batch) {
+            1000
+        } else {
+            300
+        };
+        let requests = load.start(&self.group.seats[seat], in_flight);
+        self.expect(&alert);
+        drop(requests);
+        signal_others(Signal::CONT);
+        for seat in ALL {
+            self.group.wait_healthy(seat);
+        }
     }
 }
 
