@@ -17,6 +17,7 @@ import (
 
 	"go.etcd.io/etcd/tests/v3/framework/config"
 	"go.etcd.io/etcd/tests/v3/framework/e2e"
+	"go.etcd.io/etcd/tests/v3/robustness/client"
 	"go.etcd.io/etcd/tests/v3/robustness/failpoint"
 	"go.etcd.io/etcd/tests/v3/robustness/identity"
 	"go.etcd.io/etcd/tests/v3/robustness/report"
@@ -144,7 +145,7 @@ func seededScenarios() []scenarios.TestScenario {
 		c.ServerConfig.SnapshotCount = 10000
 	}
 	return []scenarios.TestScenario{
-		singleMember(seededBug{name: "seededEarlyAck", crash: failpoint.RaftBeforeSavePanic}, onlyWAL),
+		singleMember(seededBug{name: "seededEarlyAck", crash: true}, onlyWAL),
 		singleMember(seededBug{name: "seededDroppedEvent"}),
 	}
 }
@@ -152,7 +153,7 @@ func seededScenarios() []scenarios.TestScenario {
 // Enables a bug for a second. Then it crashes the member, or disables the bug if there is no crash.
 type seededBug struct {
 	name  string
-	crash failpoint.Failpoint
+	crash bool
 }
 
 func (b seededBug) Name() string { return b.name }
@@ -169,10 +170,35 @@ func (b seededBug) Inject(
 		return nil, err
 	}
 	time.Sleep(time.Second)
-	if b.crash != nil {
-		return b.crash.Inject(ctx, t, lg, cluster, base, ids)
+	if !b.crash {
+		return nil, failpoints.DeactivateHTTP(ctx, b.name)
 	}
-	return nil, failpoints.DeactivateHTTP(ctx, b.name)
+	// The suite watches until the highest revision that any client saw, and would wait forever for one that the crash has lost.
+	// So stop the writes to learn that revision, and write past it after the restart.
+	if err := failpoints.SetupHTTP(ctx, "raftBeforeSave", `sleep("1h")`); err != nil {
+		return nil, err
+	}
+	endpoints := cluster.EndpointsGRPC()
+	writer, err := client.NewRecordingClient(endpoints, ids, base)
+	if err != nil {
+		return nil, err
+	}
+	defer writer.Close()
+	before, err := writer.Status(ctx, endpoints[0])
+	if err != nil {
+		return nil, err
+	}
+	if _, err := failpoint.KillFailpoint.Inject(ctx, t, lg, cluster, base, ids); err != nil {
+		return nil, err
+	}
+	// Each of the suite's eight clients may have had a write that was saved and not yet applied.
+	const inFlight = 16
+	for {
+		put, err := writer.Put(ctx, "filler", fmt.Sprint(ids.NewRequestID()))
+		if err != nil || put.Header.Revision > before.Header.Revision+inFlight {
+			return []report.ClientReport{writer.Report()}, err
+		}
+	}
 }
 
 // Varve and an etcd that was built with gofail must give the same responses.
