@@ -23,7 +23,7 @@ pub struct Config {
     /// The server addresses, in the syntax of [`Endpoint`](crate::Endpoint). Requests are balanced round-robin.
     pub endpoints: Vec<String>,
     /// The TLS files. If `None`, `https` endpoints are verified against the system's CAs. Endpoints without a
-    /// scheme use TLS if this is set or the first endpoint is `https` or `unixs`.
+    /// scheme use TLS if this is set or the first endpoint is `https` or `unixs`, and `unix` endpoints if this is set.
     pub tls: Option<TlsFiles>,
     /// The server for the endpoint `in-process://`.
     pub in_process: Option<InProcess>,

@@ -59,7 +59,10 @@ pub fn run(cli: &Cli, out: &mut impl Write) -> anyhow::Result<u64> {
         .enable_all()
         .build()
         .context("failed to start the runtime")?;
-    let global = &cli.global;
+    let global = &args::Global {
+        endpoints: varve_client::mask_endpoints(&cli.global.endpoints),
+        ..cli.global.clone()
+    };
     let reports = match &cli.command {
         Command::Put(args) => runtime.block_on(put::run(global, args)),
         Command::Range(args) => runtime.block_on(range::run(global, args)),

@@ -93,7 +93,7 @@ fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
         .build()
         .map_err(|error| Failure::new(Exit::Error, error))?;
     let mut global = global;
-    global.clean_endpoints()?;
+    global.clean_endpoints();
     runtime.block_on(global.discover())?;
     let context = Context {
         form: Form::from_flags(&global)?,

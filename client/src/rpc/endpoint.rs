@@ -32,33 +32,42 @@ pub(crate) enum Security {
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct TlsPolicy {
-    is_default: bool,
+    has_tls_settings: bool,
+    is_first_secure: bool,
 }
 
 impl TlsPolicy {
-    /// As in etcd's client, TLS settings or the first endpoint's scheme make TLS the default. That endpoint may be invalid.
+    /// The first of `endpoints` may be invalid.
     #[must_use]
     pub fn new(has_tls_settings: bool, endpoints: &[String]) -> Self {
         let requires_tls = |text: &String| matches!(&*split_scheme(text).0, "https" | "unixs");
         Self {
-            is_default: has_tls_settings || endpoints.first().is_some_and(requires_tls),
+            has_tls_settings,
+            is_first_secure: endpoints.first().is_some_and(requires_tls),
         }
     }
 
-    /// Whether `unix` endpoints and those without a scheme use TLS.
-    #[must_use]
-    pub const fn is_default(self) -> bool {
-        self.is_default
-    }
-
-    /// Whether connections to `endpoint` use TLS.
+    /// Whether connections to `endpoint` use TLS. The first endpoint's scheme does not apply to a socket, which is local.
     #[must_use]
     pub const fn is_secure(self, endpoint: &Endpoint) -> bool {
-        match endpoint.security {
-            Security::Never => false,
-            Security::Optional => self.is_default,
-            Security::Always => true,
+        match (endpoint.security, &endpoint.place) {
+            (Security::Never, _) => false,
+            (Security::Optional, Place::Unix(_)) => self.has_tls_settings,
+            (Security::Optional, _) => self.has_tls_settings || self.is_first_secure,
+            (Security::Always, _) => true,
         }
+    }
+
+    /// The endpoint's address, with the scheme that this policy chooses.
+    #[must_use]
+    pub fn url(self, endpoint: &Endpoint) -> String {
+        let scheme = match endpoint.place {
+            Place::Tcp { .. } => "http",
+            Place::Unix(_) => "unix",
+            Place::InProcess => return endpoint.address(),
+        };
+        let secure = if self.is_secure(endpoint) { "s" } else { "" };
+        format!("{scheme}{secure}://{}", endpoint.address())
     }
 }
 
@@ -122,9 +131,8 @@ impl FromStr for Endpoint {
             }
             Place::Unix(rest.to_owned())
         } else {
-            let authority = rest.split(['/', '?', '#']).next().unwrap_or_default();
             // etcd's client ignores user information in a URL.
-            let authority = authority.rsplit('@').next().unwrap_or_default();
+            let authority = authority(rest).rsplit('@').next().unwrap_or_default();
             let (host, port) = split(authority, port).map_err(wrong)?;
             // A URL escapes the percent sign before an IPv6 zone (RFC 6874).
             let host = if scheme.is_empty() {
@@ -144,27 +152,46 @@ impl FromStr for Endpoint {
 
 /// Masks the credentials in a flag's comma-separated endpoints, so that no message can show them. Clients ignore them.
 ///
-/// # Errors
-/// The list has credentials and an invalid endpoint, which may be the part of a password before a comma.
+/// A valid endpoint keeps its meaning, and an invalid one stays invalid.
 #[doc(hidden)]
-pub fn mask_endpoints(texts: &[String]) -> Result<Vec<String>, Error> {
-    let list = texts.join(",");
-    let masked_list = mask_credentials(&list);
-    if masked_list == list {
-        return Ok(texts.to_vec());
-    }
-    let mask = |text: &String| {
-        let masked = mask_credentials(text);
-        let place = |text: &str| text.parse::<Endpoint>().map(|endpoint| endpoint.place);
-        let reason = match (place(text), place(&masked)) {
-            (Ok(given), Ok(same)) if given == same => return Ok(masked),
-            (_, Err(Error::Endpoint { reason, .. })) => reason,
-            _ => "special characters in the user name or password must be percent-encoded",
+#[must_use]
+pub fn mask_endpoints(texts: &[String]) -> Vec<String> {
+    let mask = |(index, text): (usize, &String)| {
+        let scheme = text.split_once("://").map(|(scheme, _)| scheme);
+        let scheme = scheme.filter(|scheme| scheme.chars().all(char::is_alphabetic));
+        let (start, rest) = text.split_at(scheme.map_or(0, |scheme| scheme.len() + "://".len()));
+        // A comma in a password splits it over several items.
+        let is_in_password = texts[..=index].iter().any(|text| text.contains(':'))
+            && texts[index + 1..].iter().any(|text| text.contains('@'));
+        let length = match text.parse::<Endpoint>().map(|endpoint| endpoint.place) {
+            Ok(Place::Tcp { .. }) => authority(rest).rfind('@'),
+            Ok(_) => None,
+            Err(_) if is_in_password => Some(rest.len()),
+            Err(_) => rest.rfind('@'),
         };
-        let endpoint = masked_list.clone();
-        Err(Error::Endpoint { endpoint, reason })
+        let (secret, end) = rest.split_at(length.unwrap_or(0));
+        format!("{start}{}{end}", mask_words(secret))
     };
-    texts.iter().map(mask).collect()
+    texts.iter().enumerate().map(mask).collect()
+}
+
+/// Keeps the delimiters of a URL, which decide how it is parsed, and masks the text between them.
+fn mask_words(text: &str) -> String {
+    const MASK: &str = "xxxxx";
+    let mut masked = String::new();
+    for character in text.chars() {
+        if ":/?#[]@".contains(character) {
+            masked.push(character);
+        } else if !masked.ends_with(MASK) {
+            masked.push_str(MASK);
+        }
+    }
+    masked
+}
+
+/// The user information, host and port in the text after a scheme.
+fn authority(rest: &str) -> &str {
+    rest.split(['/', '?', '#']).next().unwrap_or_default()
 }
 
 /// The scheme in lower case, which is empty if there is none, and the text after it.

@@ -102,7 +102,7 @@ fn a_client_without_tls_settings_chooses_tls_like_etcds_client() {
     assert!(uses_tls(&client));
 
     let client = Client::new(&config(&secure)).unwrap();
-    assert!(uses_tls(&client.at(&unspecified).unwrap()));
+    assert!(!uses_tls(&client.at(&unspecified).unwrap()));
     client.set_endpoints(&[unspecified]).unwrap();
-    assert!(uses_tls(&client));
+    assert!(!uses_tls(&client));
 }

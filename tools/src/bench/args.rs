@@ -35,7 +35,7 @@ impl Cli {
     }
 }
 
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 #[command(next_help_heading = "Global flags")]
 pub(crate) struct Global {
     /// Comma-separated gRPC endpoints (host:port or http(s)://host:port), used round-robin.

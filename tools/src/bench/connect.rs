@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use varve_client::tls::TlsFiles;
-use varve_client::{Client, Config, TlsPolicy, mask_credentials};
+use varve_client::{Client, Config, TlsPolicy};
 
 use super::args::Global;
 
@@ -31,18 +31,18 @@ pub(crate) async fn connect_one(global: &Global) -> anyhow::Result<Client> {
 /// Each client has one connection, and a token of its own: those of the simple kind are known to the member that gave
 /// them.
 async fn connect(endpoint: &str, global: &Global) -> anyhow::Result<Client> {
-    let client = Client::new(&config(&[endpoint.to_owned()], global))?;
+    // The first of all endpoints decides about TLS, also for a connection to another one.
+    let policy = TlsPolicy::new(tls(global).is_some(), &global.endpoints);
+    let client = Client::new(&config(&[policy.url(&endpoint.parse()?)], global))?;
     let connected = client.connect().await;
-    connected.with_context(|| format!("failed to connect to {}", mask_credentials(endpoint)))?;
+    connected.with_context(|| format!("failed to connect to {endpoint}"))?;
     Ok(client)
 }
 
 /// The client settings of the global flags.
 pub(crate) fn config(endpoints: &[String], global: &Global) -> Config {
-    // The first of all endpoints decides, also for a connection to another one.
-    let implied = TlsPolicy::new(false, &global.endpoints).is_default();
     Config {
-        tls: tls(global).or_else(|| implied.then(TlsFiles::default)),
+        tls: tls(global),
         user: global.user.as_deref().cloned(),
         dial_timeout: if global.dial_timeout.is_zero() {
             LONGEST_DIAL

@@ -1,7 +1,8 @@
-//! The transport and the credentials of varvectl's `--endpoints`.
+//! The transport and the credentials of `--endpoints`.
 use std::io::Read as _;
 use std::net::TcpListener;
-use std::process::Stdio;
+use std::os::unix::net::UnixListener;
+use std::process::{Command, Stdio};
 
 use varve_testkit::{loopback_address, wait_for};
 
@@ -41,6 +42,30 @@ fn an_endpoint_without_a_scheme_uses_tls_after_one_that_requires_it() {
 }
 
 #[test]
+fn a_socket_stays_in_plaintext_after_an_endpoint_that_requires_tls() {
+    let silent = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let secure = format!("https://{}", silent.local_addr().unwrap());
+    for first in [format!("{secure}x"), secure] {
+        let dir = tempfile::tempdir().unwrap();
+        // The name must not be mistaken for credentials.
+        let socket = UnixListener::bind(dir.path().join("a:b@c")).unwrap();
+        socket.set_nonblocking(true).unwrap();
+        let ctl = Ctl::at(&format!("{first},unix://a:b@c"));
+        let mut command = ctl.command(&["endpoint", "status", "--command-timeout=2m"]);
+        command.current_dir(&dir).stdout(Stdio::null());
+        let mut child = command.stderr(Stdio::null()).spawn().unwrap();
+        let start = wait_for("a connection that sends data", || {
+            let mut start = [0; 3];
+            socket.accept().ok()?.0.read_exact(&mut start).ok()?;
+            Some(start)
+        });
+        child.kill().unwrap();
+        child.wait().unwrap();
+        assert_eq!(&start, b"PRI", "{first}");
+    }
+}
+
+#[test]
 fn the_password_in_an_endpoint_is_never_printed() {
     let server = start(builder());
     let address = endpoint(&server);
@@ -49,9 +74,9 @@ fn the_password_in_an_endpoint_is_never_printed() {
         ("http://root:SEC", "x", 128),
         ("http://root:SEC/RET", "", 128),
         ("http://root:SEC://RET", "", 128),
-        ("http://root:SEC,RET", "", 128),
+        ("http://root:SEC,RET", "", 1),
         ("htp://root:SEC RET", "", 128),
-        ("root:SEC,RET", "", 128),
+        ("root:SEC,RET", "", 1),
     ] {
         let ctl = Ctl::at(&format!("{before}@{address}{after}"));
         let run = ctl.run(&["endpoint", "status", "--debug", "--command-timeout=1m"]);
@@ -61,5 +86,17 @@ fn the_password_in_an_endpoint_is_never_printed() {
         // `--debug` prints the name ETCDCTL_INSECURE_TRANSPORT.
         let shown = shown.replace("INSECURE", "");
         assert!(!shown.contains("SEC") && !shown.contains("RET"), "{shown}");
+
+        let mut bench = Command::new(env!("CARGO_BIN_EXE_varve-bench"));
+        bench.arg(format!("--endpoints={before}@{address}{after}"));
+        let run = bench
+            .args(["put", "--total=1", "--check-hashkv"])
+            .output()
+            .unwrap();
+        let shown = String::from_utf8([run.stdout, run.stderr].concat()).unwrap();
+        assert!(
+            shown.contains("xxxxx") && !shown.contains("SEC") && !shown.contains("RET"),
+            "{shown}"
+        );
     }
 }

@@ -6,11 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
-use varve_client::{Client, Code};
+use varve_client::{Client, Code, TlsPolicy};
 use varve_proto::etcdserverpb::WatchCreateRequest;
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
-use varve_tls::TlsFiles;
 
 use super::options::Options;
 use super::services::Proxy;
@@ -30,7 +29,7 @@ pub struct ProxyHttp {
     client: Client,
     proxy: Arc<Proxy>,
     fetcher: Fetcher<Full<Bytes>>,
-    has_tls: bool,
+    policy: TlsPolicy,
     is_advertised: bool,
 }
 
@@ -38,14 +37,9 @@ impl ProxyHttp {
     /// Fails if the TLS files cannot be loaded.
     pub fn new(options: &Options, proxy: Arc<Proxy>) -> Result<Self, String> {
         let client = proxy.client().clone();
-        let tls = options.tls.clone();
-        let has_tls = tls.is_some();
-        let is_secure = client
-            .endpoints()
-            .iter()
-            .any(|url| url.starts_with("https"));
+        let policy = TlsPolicy::new(options.tls.is_some(), &client.endpoints());
         let dialing = Dialing {
-            tls: tls.or_else(|| is_secure.then(TlsFiles::default)),
+            tls: Some(options.tls.clone().unwrap_or_default()),
             dial_timeout: Some(DIAL_TIMEOUT),
             ..Dialing::default()
         };
@@ -53,7 +47,7 @@ impl ProxyHttp {
             client,
             proxy,
             fetcher: Fetcher::new(&dialing).map_err(|error| error.to_string())?,
-            has_tls,
+            policy,
             is_advertised: !options.advertise_client_url.is_empty(),
         })
     }
@@ -78,15 +72,11 @@ impl ProxyHttp {
     /// As a member gives them out: monitoring that only reaches the proxy sees the cluster.
     async fn metrics_of_a_member(&self) -> Response<Bytes> {
         let endpoints = self.client.endpoints();
-        let Some(endpoint) = endpoints.get(fastrand::usize(..endpoints.len().max(1))) else {
+        let endpoint = endpoints.get(fastrand::usize(..endpoints.len().max(1)));
+        let Some(endpoint) = endpoint.and_then(|text| text.parse().ok()) else {
             return failed("no endpoints available");
         };
-        let scheme = if self.has_tls { "https" } else { "http" };
-        let url = if endpoint.contains("://") {
-            format!("{endpoint}/metrics")
-        } else {
-            format!("{scheme}://{endpoint}/metrics")
-        };
+        let url = format!("{}/metrics", self.policy.url(&endpoint));
         let request = Request::get(url).body(Bytes::new());
         let fetched = match request {
             Ok(request) => self.fetcher.ask(request).await,
@@ -181,5 +171,32 @@ impl HttpHandler for ProxyHttp {
                     .boxed_unsync()
             })
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::io::AsyncReadExt as _;
+    use tokio::net::TcpListener;
+    use varve_client::Config;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn metrics_are_fetched_with_tls_if_the_first_endpoint_uses_it() {
+        const TLS_HANDSHAKE: u8 = 0x16;
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let client = Client::new(&Config::new([format!("https://{address}")])).unwrap();
+        let options = Options::default();
+        let proxy = Arc::new(Proxy::new(&options, client.clone()));
+        let http = ProxyHttp::new(&options, proxy).unwrap();
+        client.set_endpoints(&[address]).unwrap();
+        let first_byte = async { listener.accept().await?.0.read_u8().await };
+        tokio::select! {
+            biased;
+            byte = first_byte => assert_eq!(byte.unwrap(), TLS_HANDSHAKE),
+            response = http.metrics_of_a_member() => panic!("{response:?}"),
+        }
     }
 }

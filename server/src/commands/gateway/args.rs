@@ -67,10 +67,12 @@ impl Start {
         }
         let mut endpoints = self.endpoints.clone();
         endpoints.retain(|endpoint| !endpoint.is_empty());
-        let endpoints = mask_endpoints(&endpoints).map_err(|error| error.to_string())?;
         let targets: Vec<Target> = endpoints
             .iter()
-            .map(|endpoint| parse(endpoint))
+            .zip(mask_endpoints(&endpoints))
+            .map(|(endpoint, masked)| {
+                parse(endpoint).ok_or_else(|| format!("error parsing endpoint {masked:?}"))
+            })
             .collect::<Result<_, _>>()?;
         if targets.is_empty() {
             return Err("no endpoints found".to_owned());
@@ -80,13 +82,12 @@ impl Start {
 }
 
 /// An endpoint, with or without a scheme.
-fn parse(endpoint: &str) -> Result<Target, String> {
+fn parse(endpoint: &str) -> Option<Target> {
     let (_, rest) = endpoint.split_once("://").unwrap_or(("", endpoint));
     let authority = rest.split('/').next().unwrap_or_default();
     let address = authority.rsplit('@').next().unwrap_or_default();
-    let target = split_host_port(address)
-        .and_then(|(host, port)| Some(Target::new(host, port.parse().ok()?)));
-    target.ok_or_else(|| format!("error parsing endpoint {endpoint:?}"))
+    let (host, port) = split_host_port(address)?;
+    Some(Target::new(host, port.parse().ok()?))
 }
 
 #[cfg(test)]
@@ -100,7 +101,7 @@ mod tests {
         }
         assert_eq!(parse("[::1]:2").unwrap().address(), "[::1]:2");
         for text in ["a", "a:x", ""] {
-            parse(text).unwrap_err();
+            assert!(parse(text).is_none(), "{text}");
         }
     }
 }

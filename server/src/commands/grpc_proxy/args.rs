@@ -283,7 +283,7 @@ impl Start {
         if endpoints.is_empty() {
             endpoints.clone_from(&self.endpoints);
             endpoints.retain(|endpoint| !endpoint.is_empty());
-            endpoints = mask_endpoints(&endpoints).map_err(|error| error.to_string())?;
+            endpoints = mask_endpoints(&endpoints);
         }
         let limit = |bytes: i64, default: usize| match usize::try_from(bytes) {
             Ok(bytes @ 1..) => bytes,

@@ -8,7 +8,7 @@ use futures_util::future::join_all;
 use http::Request;
 use http_body_util::Full;
 use serde::Serialize;
-use varve_client::{Config, Endpoint};
+use varve_client::{Config, TlsPolicy};
 use varve_diagnosis::Metrics;
 use varve_rpc::fetch::{Dialing, Fetcher};
 
@@ -37,20 +37,12 @@ pub(super) struct Monitor {
 
 impl Monitor {
     pub(super) fn new(config: &Config, pids: &[u32]) -> anyhow::Result<Self> {
-        let url = |text: &String| -> anyhow::Result<String> {
-            let address = text.parse::<Endpoint>()?.address();
-            let scheme = match text.split_once("://") {
-                Some((scheme, _)) => scheme,
-                None if config.tls.is_some() => "https",
-                None => "http",
-            };
-            Ok(format!("{scheme}://{address}/metrics"))
-        };
+        let policy = TlsPolicy::new(config.tls.is_some(), &config.endpoints);
+        let url = |text: &String| Ok(format!("{}/metrics", policy.url(&text.parse()?)));
         let urls = config.endpoints.iter().map(url);
         let urls = urls.collect::<anyhow::Result<Vec<_>>>()?;
-        let uses_tls = urls.iter().any(|url| url.starts_with("https"));
         let dialing = Dialing {
-            tls: uses_tls.then(|| config.tls.clone().unwrap_or_default()),
+            tls: Some(config.tls.clone().unwrap_or_default()),
             ..Dialing::default()
         };
         Ok(Self {

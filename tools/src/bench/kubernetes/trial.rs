@@ -36,12 +36,7 @@ pub(super) async fn connect(setup: &Setup) -> anyhow::Result<Client> {
     let endpoints = &setup.config.endpoints;
     for _ in endpoints {
         let connected = Box::pin(client.connect()).await;
-        connected.with_context(|| {
-            format!(
-                "failed to connect to {}",
-                varve_client::mask_credentials(&endpoints.join(","))
-            )
-        })?;
+        connected.with_context(|| format!("failed to connect to {}", endpoints.join(",")))?;
     }
     Ok(client)
 }

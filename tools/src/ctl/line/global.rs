@@ -166,7 +166,9 @@ impl Global {
                 .unwrap_or(default)
         };
         // A first endpoint that was skipped must not leave the others without TLS.
-        let implied = TlsPolicy::new(false, &self.endpoints).is_default();
+        let [given, kept] = [&self.endpoints, &endpoints].map(|list| TlsPolicy::new(false, list));
+        let mut valid = endpoints.iter().filter_map(|text| text.parse().ok());
+        let implied = valid.any(|it| given.is_secure(&it) && !kept.is_secure(&it));
         Ok(Config {
             tls: self.tls()?.or_else(|| implied.then(TlsFiles::default)),
             user: self.login()?,
@@ -192,11 +194,10 @@ impl Global {
     }
 
     /// Masks the endpoints' credentials. Removes whitespace around them, and empty items such as a trailing comma leaves.
-    pub(crate) fn clean_endpoints(&mut self) -> Result<(), Failure> {
+    pub(crate) fn clean_endpoints(&mut self) {
         let trimmed = self.endpoints.iter().map(|text| text.trim().to_owned());
         let endpoints: Vec<_> = trimmed.filter(|text| !text.is_empty()).collect();
-        self.endpoints = mask_endpoints(&endpoints).map_err(Failure::arguments)?;
-        Ok(())
+        self.endpoints = mask_endpoints(&endpoints);
     }
 
     /// Replaces the endpoints by those that `--discovery-srv` finds, if it is given.
