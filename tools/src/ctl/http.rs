@@ -152,6 +152,14 @@ impl Http {
         Ok((report, reply.sender))
     }
 
+    /// The [`Reply::sender`] at an endpoint, within `--dial-timeout`. Needs no credentials.
+    pub(crate) async fn sender(&self, endpoint: &str) -> Option<ResponseHeader> {
+        // Every member rejects this request, and identifies itself in the response.
+        let exchange = Box::pin(self.exchange(endpoint, "/varve/watchers?member=0", None));
+        let outcome = tokio::time::timeout(self.global.dial_timeout, exchange).await;
+        outcome.ok()?.ok()?.1.sender
+    }
+
     async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<Reply, HttpError> {
         let global = &self.global;
         if !global.auth_jwt_token.is_empty() {

@@ -1,12 +1,22 @@
 //! `varvectl doctor` with more than one cluster, at a standby, and where the client URLs are unreachable.
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
 
 use serde_json::{Value, json};
 use varve_server::Server;
-use varve_testkit::{CLIENT_PORT, HttpRequest, PEER_PORT, TIMEOUT, loopback_address, wait_for};
+use varve_testkit::{
+    CLIENT_PORT, HttpRequest, PEER_PORT, Process, TIMEOUT, loopback_address, program, wait_for,
+};
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
+
+const TOP: [&str; 4] = [
+    "top",
+    "--interval=10ms",
+    "--dial-timeout=1m",
+    "--command-timeout=1m",
+];
 
 fn at(servers: &[Server]) -> Ctl {
     let endpoints: Vec<_> = servers.iter().map(endpoint).collect();
@@ -295,6 +305,8 @@ fn reports_do_not_merge_two_clusters() {
         (&b, &a, &["--cluster"], "b"),
         (&a_http, &b_http, &[], &a_http),
         (&a_http, &b, &[], &a_http),
+        (&a_http, &b, &["--cluster"], &a_http),
+        (&a, &b_http, &["--cluster"], "a"),
     ] {
         let error = "it is not in the other endpoints' cluster; run varvectl doctor";
         let errors = json!([{"endpoint": second, "error": error}]);
@@ -302,11 +314,59 @@ fn reports_do_not_merge_two_clusters() {
             reported(&[first, second], flags),
             (vec![name.to_owned()], errors)
         );
+        assert_top_rejects(first, second);
     }
-    let top =
-        Ctl::at(&format!("{a},{b}")).run(&["top", "--dial-timeout=1m", "--command-timeout=1m"]);
-    let error = format!("{b}: it is not in the other endpoints' cluster");
+}
+
+#[track_caller]
+fn assert_top_rejects(first: &str, second: &str) {
+    let top = Ctl::at(&format!("{first},{second}")).run(&TOP);
+    let error = format!("{second}: it is not in the other endpoints' cluster");
     assert!(top.code == Some(1) && top.err.contains(&error), "{top:?}");
+}
+
+#[test]
+fn an_endpoint_that_names_no_cluster_is_a_warning() {
+    let server = start(builder());
+    let closed = format!("{}:{CLIENT_PORT}", loopback_address());
+    let ctl = Ctl::at(&format!("{closed},{}", endpoint(&server)));
+    for args in [TOP, ["watchers", "--cluster", TOP[2], TOP[3]]] {
+        let run = ctl.run(&args);
+        let warning = format!("skipped {closed}, which may be in another cluster");
+        assert!(run.code == Some(0) && run.err.contains(&warning), "{run:?}");
+    }
+}
+
+#[test]
+fn grpc_proxies_are_distinct_and_belong_to_their_cluster() {
+    let servers = ["a", "b"].map(|name| start(builder().name(name)));
+    let [a, b] = servers.each_ref().map(endpoint);
+    let dir = tempfile::tempdir().unwrap();
+    let proxies = [(); 2].map(|()| format!("{}:{CLIENT_PORT}", loopback_address()));
+    let _processes = proxies.each_ref().map(|address| {
+        let mut command = Command::new(program("varve"));
+        command.args(["grpc-proxy", "start", "--endpoints", &a]);
+        command.args(["--listen-addr", address, "--advertise-client-url", address]);
+        command.args(["--resolver-prefix=proxies", "--resolver-ttl=600"]);
+        Process::spawn(command.current_dir(&dir), dir.path().join(address)).unwrap()
+    });
+    let proxy = &proxies[0];
+    wait_for("both proxies to register", || {
+        let list = Ctl::at(proxy).run(&["member", "list"]).out;
+        proxies.iter().all(|it| list.contains(it)).then_some(())
+    });
+    let rows = |endpoints: &str| {
+        Ctl::at(endpoints).json(&TOP)["members"]
+            .as_array()
+            .unwrap()
+            .len()
+    };
+    assert_eq!((rows(proxy), rows(&format!("{proxy},{a}"))), (2, 1));
+    assert_top_rejects(proxy, &b);
+    assert_eq!(
+        reported(&[proxy, &a], &["--cluster"]),
+        (vec!["a".to_owned()], json!([]))
+    );
 }
 
 /// A clone of `a` has its IDs and its first member list, like a member that was cut off before `b` joined.
@@ -318,11 +378,7 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
         .flag("initial-advertise-peer-urls", a.peer_url());
     let stale = start(clone.flag("advertise-client-urls", a.client_url()));
     assert_eq!(stale.member_id(), a.member_id());
-    let b = builder()
-        .name("b")
-        .flag("serve-as-learner", true)
-        .bind()
-        .unwrap();
+    let b = builder().name("b").bind().unwrap();
     let (a_peer, b_peer) = (a.peer_url().to_string(), b.peer_url().to_string());
     let ctl = Ctl::at(&endpoint(&a));
     ctl.good(&[
@@ -346,6 +402,15 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
     assert_eq!((names.join(","), errors), ("a,b".to_owned(), json!([])));
     let (names, errors) = reported(&[&stale, &b], &[]);
     assert_eq!((names.len(), errors), (2, json!([])));
+
+    // The learner `b` has no member list, and still selects the cluster.
+    let other = start(builder());
+    let (names, errors) = reported(&[&b, &endpoint(&other)], &["--cluster"]);
+    assert_eq!(
+        (names.len(), &errors[0]["endpoint"]),
+        (1, &json!(endpoint(&other)))
+    );
+    assert_top_rejects(&b, &endpoint(&other));
 }
 
 /// The relay renames the response headers that Varve 0.2 lacks.

@@ -1,5 +1,6 @@
 //! Fetches one `/varve/` report from several members, and tracks which of them failed or were left out.
 use std::collections::HashSet;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use clap::Args;
@@ -7,12 +8,12 @@ use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
+use varve_client::Client;
 use varve_client::proto::etcdserverpb::{Member, MemberListResponse, ResponseHeader};
-use varve_client::{Client, Endpoint};
 use varve_diagnosis::reports::{for_member, key_bytes};
 use varve_diagnosis::{name_of, usable_urls};
 
-use super::roster::{Roster, list_at, list_members};
+use super::roster::{Identity, Roster, advertises, list_at, list_members};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
@@ -40,9 +41,15 @@ pub(super) struct MemberReport<T> {
     /// The member's name, or its endpoint if the name is unknown.
     pub(super) member: String,
     pub(super) endpoint: String,
-    /// 0 if unknown.
-    pub(super) id: u64,
+    /// `None` if unknown.
+    pub(super) id: Option<NonZeroU64>,
     pub(super) report: T,
+}
+
+impl<T> MemberReport<T> {
+    fn is_from(&self, member: &Member) -> bool {
+        self.id.map(Identity::Member) == Some(Identity::of(member))
+    }
 }
 
 #[derive(Debug, Serialize)]
@@ -186,12 +193,6 @@ impl Query<'_> {
     }
 }
 
-fn advertises(member: &Member, endpoint: &str) -> bool {
-    let address = |text: &str| Some(text.parse::<Endpoint>().ok()?.address());
-    let wanted = address(endpoint);
-    wanted.is_some() && member.client_urls.iter().any(|url| address(url) == wanted)
-}
-
 impl<T: DeserializeOwned> Gathered<T> {
     /// Queries the members that the endpoints list, then those that only these members list.
     async fn query_cluster(
@@ -199,19 +200,28 @@ impl<T: DeserializeOwned> Gathered<T> {
         query: &Query<'_>,
         endpoints: &[String],
     ) -> Result<(), Failure> {
-        for (endpoint, error) in self.roster.add_endpoints(&query.clients, endpoints).await {
-            self.errors.push(MemberError { endpoint, error });
-        }
-        if self.roster.0.members.is_empty() {
+        let (clients, http) = (&query.clients, &query.http);
+        let rejected = self.roster.add_endpoints(clients, http, endpoints).await;
+        if self.roster.list.members.is_empty() {
+            if !rejected.is_empty() {
+                // Only another cluster has a member list.
+                self.query_endpoints(query, endpoints).await;
+                return Ok(());
+            }
             // Waits for any endpoint, and explains why none responds.
-            let list = checked(&query.clients[0], list_members(&query.clients).await)?;
+            let list = checked(&clients[0], list_members(clients).await)?;
             self.roster
                 .add(list)
                 .map_err(|error| Failure::new(Exit::Error, error))?;
         }
+        for (endpoint, error) in rejected {
+            self.errors.push(MemberError { endpoint, error });
+        }
         let mut queried = HashSet::new();
         loop {
-            let new = self.started().filter(|member| queried.insert(member.id));
+            let new = self
+                .started()
+                .filter(|member| queried.insert(Identity::of(member)));
             let outcomes = join_all(new.map(|member| query.member(member))).await;
             if outcomes.is_empty() {
                 break;
@@ -220,6 +230,7 @@ impl<T: DeserializeOwned> Gathered<T> {
                 self.add(url, outcome);
             }
         }
+        self.warnings.extend(self.roster.warnings());
         self.not_queried = Some(Vec::new());
         Ok(())
     }
@@ -230,27 +241,28 @@ impl<T: DeserializeOwned> Gathered<T> {
             self.add(endpoint, outcome);
         }
         let missing = self.started().filter(|member| {
-            self.reports.iter().all(|it| it.id != member.id)
+            !self.reports.iter().any(|it| it.is_from(member))
                 && !self
                     .errors
                     .iter()
                     .any(|it| advertises(member, &it.endpoint))
         });
         let missing = missing.map(name_of).collect();
-        self.not_queried = (!self.roster.0.members.is_empty()).then_some(missing);
+        self.not_queried = (!self.roster.list.members.is_empty()).then_some(missing);
     }
 
     fn add(&mut self, endpoint: String, outcome: Outcome<T>) {
         let outcome = outcome.and_then(|(report, sender, list)| {
             self.roster.check(sender)?;
             self.roster.add(list)?;
-            Ok((report, sender.member_id))
+            Ok((report, NonZeroU64::new(sender.member_id)))
         });
         let (report, id) = match outcome {
             Ok(found) => found,
             Err(error) => return self.errors.push(MemberError { endpoint, error }),
         };
-        let is_same = |it: &MemberReport<T>| it.id == id && (id != 0 || it.endpoint == endpoint);
+        let is_same =
+            |it: &MemberReport<T>| it.id == id && (id.is_some() || it.endpoint == endpoint);
         if self.reports.iter().any(is_same) {
             self.warnings.push(format!(
                 "skipped {endpoint}, which has the same member ID as an earlier endpoint"
@@ -268,16 +280,22 @@ impl<T: DeserializeOwned> Gathered<T> {
 
     /// A member that has never started has no URL and no clients.
     fn started(&self) -> impl Iterator<Item = &Member> {
-        let members = self.roster.0.members.iter();
+        let members = self.roster.list.members.iter();
         members.filter(|member| !member.client_urls.is_empty())
     }
 
     fn name_reports(&mut self) {
         let is_merged = self.reports.len() > 1;
         for report in &mut self.reports {
-            if let Some(member) = self.roster.0.members.iter().find(|it| it.id == report.id) {
+            if let Some(member) = self
+                .roster
+                .list
+                .members
+                .iter()
+                .find(|it| report.is_from(it))
+            {
                 report.member = name_of(member);
-            } else if report.id == 0 && is_merged {
+            } else if report.id.is_none() && is_merged {
                 self.warnings.push(format!(
                     "failed to identify {}, which may be a duplicate or in another cluster",
                     report.endpoint

@@ -9,13 +9,13 @@ use varve_client::Client;
 use varve_diagnosis::{Bucket, Metrics};
 use varve_syntax::human_bytes;
 
-use super::roster::Roster;
+use super::roster::{Identity, Roster};
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
 use crate::ctl::output::text::line;
-use crate::ctl::output::{Format, say_json};
+use crate::ctl::output::{Format, say_json, tell};
 use crate::flags::values;
 use crate::table::Table;
 
@@ -62,6 +62,9 @@ impl Top {
             let now = look(context, &clients, &http).await?;
             let seconds = now.at.duration_since(before.at).as_secs_f64();
             let rows = rows(&before, &now, seconds);
+            if screen.is_none() && !now.warnings.is_empty() {
+                tell(now.warnings.trim_end())?;
+            }
             if is_json {
                 return say_json(&json!({"interval_seconds": seconds, "members": rows}));
             }
@@ -69,7 +72,8 @@ impl Top {
             let mut out = std::io::stdout();
             if screen.is_some() {
                 // From the upper left corner, clearing what stood there.
-                write!(out, "\x1b[H\x1b[J{text}Press Ctrl-C to quit.")?;
+                let warnings = &now.warnings;
+                write!(out, "\x1b[H\x1b[J{text}{warnings}Press Ctrl-C to quit.")?;
                 out.flush()?;
             } else {
                 write!(out, "{text}")?;
@@ -84,26 +88,27 @@ impl Top {
 struct Look {
     at: Instant,
     seen: Vec<Seen>,
+    warnings: String,
 }
 
 async fn look(context: &Context, clients: &[Client; 2], http: &Http) -> Result<Look, Failure> {
     let (client, mut roster) = (&clients[1], Roster::default());
-    let list = survey::members(client).await?;
-    let mut rejected = roster
-        .add_endpoints(clients, &context.global.endpoints)
-        .await;
-    rejected.extend(
-        roster
-            .add(list)
-            .err()
-            .map(|error| ("an endpoint".to_owned(), error)),
-    );
-    if let Some((endpoint, error)) = rejected.first() {
-        let text = format!("failed to list the members of {endpoint}: {error}");
-        return Err(Failure::new(Exit::Error, text));
+    let failure = |what: &str, error| {
+        let text = format!("failed to list the members of {what}: {error}");
+        Failure::new(Exit::Error, text)
+    };
+    let endpoints = &context.global.endpoints;
+    let rejected = roster.add_endpoints(clients, http, endpoints).await;
+    if let Some((endpoint, error)) = rejected.into_iter().next() {
+        return Err(failure(&endpoint, error));
     }
+    // Logs in, waits for any endpoint, and explains why none responds.
+    let added = roster.add(survey::members(client).await?);
+    added.map_err(|error| failure("an endpoint", error))?;
+    let warning = |text| line(&format!("Warning: {text}")) + "\n";
     Ok(Look {
-        seen: survey::look(context, client, http, &roster.0).await,
+        warnings: roster.warnings().map(warning).collect(),
+        seen: survey::look(context, client, http, &roster.list).await,
         at: Instant::now(),
     })
 }
@@ -201,7 +206,11 @@ fn rows(before: &Look, now: &Look, seconds: f64) -> Vec<Row> {
     let newest = statuses.map(|status| status.raft_index).max().unwrap_or(0);
     let nothing = Metrics::default();
     let rows = now.seen.iter().map(|member| {
-        let earlier = before.seen.iter().find(|m| m.member.id == member.member.id);
+        let identity = Identity::of(&member.member);
+        let earlier = before
+            .seen
+            .iter()
+            .find(|it| Identity::of(&it.member) == identity);
         let earlier = earlier.map_or(&nothing, |member| &member.metrics);
         row(member, earlier, seconds, newest)
     });
@@ -224,7 +233,7 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
     let role = match status {
         None if member.is_state_unknown() => "unknown",
         None => "down",
-        Some(status) if status.leader == member.member.id => "leader",
+        Some(status) if status.leader != 0 && status.leader == member.member.id => "leader",
         Some(status) if status.is_learner => "learner",
         Some(_) => "follower",
     };
