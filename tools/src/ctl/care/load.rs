@@ -238,7 +238,7 @@ mod tests {
         MemberReport {
             member: String::new(),
             endpoint: String::new(),
-            id: 0,
+            id: None,
             report: serde_json::from_value(report).unwrap(),
         }
     }
