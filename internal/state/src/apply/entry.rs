@@ -106,7 +106,7 @@ pub(crate) enum Request {
 
 /// Reads an entry's data as a request of the v3 log.
 pub(super) fn v3(data: &Bytes) -> Result<Asked, Unreadable> {
-    if let Some(asked) = put_as_usual(data) {
+    if let Some(asked) = as_usual(data) {
         return Ok(asked);
     }
     v3_with(data, Mistyped::Reject)
@@ -156,21 +156,25 @@ pub(super) fn v3_with(data: &Bytes, mistyped: Mistyped) -> Result<Asked, Unreada
     Ok(Asked { header, request })
 }
 
-/// Reads a put as members of any kind write it: the request, then its header.
-fn put_as_usual(data: &Bytes) -> Option<Asked> {
-    if !is_put(data) {
-        return None;
-    }
+/// Decodes a put or a transaction in the layout that every member writes: the request, then its header. This avoids
+/// building an `InternalRaftRequest`.
+fn as_usual(data: &Bytes) -> Option<Asked> {
     let mut fields = Fields::new(data);
-    let put = fields.next()?.ok()?;
+    let request = fields.next()?.ok()?;
     let header = fields.next()?.ok()?;
     if header.number != HEADER_FIELD || fields.next().is_some() {
         return None;
     }
-    Some(Asked {
-        header: wire::request_header(&data.slice(header.range().ok()?))?,
-        request: Request::Put(wire::put_request(&data.slice(put.range().ok()?))?),
-    })
+    let content = data.slice(request.range().ok()?);
+    let request = if request.number == RequestKind::Put as u32 {
+        Request::Put(wire::put_request(&content)?)
+    } else if request.number == RequestKind::Txn as u32 {
+        Request::Txn(FlatTxn::decode(&content).ok()?)
+    } else {
+        return None;
+    };
+    let header = wire::request_header(&data.slice(header.range().ok()?))?;
+    Some(Asked { header, request })
 }
 
 /// Reads an entry's data as a request of the v2 API.

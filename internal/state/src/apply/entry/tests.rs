@@ -153,6 +153,24 @@ fn who_asked_stands_beside_every_request() {
 }
 
 #[test]
+fn a_usual_transaction_decodes_alike_on_both_paths() {
+    let mut put = BytesMut::new();
+    wire::put_len_delimited(&mut put, 2, b"\x0a\x01k");
+    let mut txn = BytesMut::new();
+    wire::put_len_delimited(&mut txn, 2, &put);
+    let usual = encode_request(RequestKind::Txn, 77, &txn);
+    let general = v3_with(&usual, Mistyped::Reject).unwrap();
+    assert_eq!(
+        format!("{:?}", as_usual(&usual).unwrap()),
+        format!("{general:?}")
+    );
+
+    let truncated = encode_request(RequestKind::Txn, 77, &txn[..txn.len() - 1]);
+    assert!(as_usual(&truncated).is_none());
+    assert!(v3(&truncated).is_err());
+}
+
+#[test]
 fn a_put_with_anything_unusual_about_it_is_the_same_put() {
     let request = PutRequest {
         key: Bytes::from_static(b"k"),
@@ -166,7 +184,7 @@ fn a_put_with_anything_unusual_about_it_is_the_same_put() {
         ..RequestHeader::default()
     };
     let usual = encode_request(RequestKind::Put, 77, &request.encode_to_vec());
-    assert!(put_as_usual(&usual).is_some());
+    assert!(as_usual(&usual).is_some());
     let mut unknown_field = BytesMut::from(&usual[..]);
     wire::put_uint64(&mut unknown_field, 77, 1);
     let unknown_inside = [&request.encode_to_vec()[..], &[0x78, 1]].concat();
@@ -182,7 +200,7 @@ fn a_put_with_anything_unusual_about_it_is_the_same_put() {
         header_first,
     ];
     for data in unusual {
-        assert!(put_as_usual(&data).is_none());
+        assert!(as_usual(&data).is_none());
         let asked = v3(&data).unwrap();
         assert_eq!(asked.header, who);
         assert!(matches!(asked.request, Request::Put(put) if put == request));
