@@ -1,10 +1,10 @@
 // Sends one request shape after another to an empty store and checks every response. `benches/run shapes` runs this
 // program and measures the server.
 //
-// For each shape it prints three lines of JSON: when the shape is prepared, when it has run, and when it is verified.
-// After the first two it waits for a line on its standard input.
+// It reads the name of a shape from its standard input, starting with "load". It then prints three lines of JSON: when the
+// shape is prepared, when it has run, and when it is verified. After the first two it waits for an empty line.
 //
-// Usage: shapes -list | shapes [FLAGS] SHAPE...
+// Usage: shapes [-list] [FLAGS]
 package main
 
 import (
@@ -14,9 +14,11 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"io"
 	"log"
 	"os"
 	"slices"
+	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -47,8 +49,10 @@ type shape struct {
 	writes bool
 	// probe measures the longest wait of another client's put.
 	probe bool
-	// required shapes run even if they are not selected, and are exempt from the time limit.
-	required bool
+	// unlimited shapes are exempt from the time limit.
+	unlimited bool
+	// requests is the number of requests or keys by which the cost is divided, if any.
+	requests int
 	// repeats is the number of calls to run; 0 means one.
 	repeats int
 	// Only run is measured. The other steps are optional.
@@ -101,7 +105,7 @@ func (s *store) startProbe(ctx context.Context) func() (time.Duration, error) {
 
 // repeat runs the measured part of a shape.
 func repeat(ctx context.Context, shape shape) (report, error) {
-	if !shape.required {
+	if !shape.unlimited {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, *timeLimit)
 		defer cancel()
@@ -114,7 +118,7 @@ func repeat(ctx context.Context, shape shape) (report, error) {
 	}
 	timedOut := err != nil && (ctx.Err() != nil || isTimeout(err))
 	result := report{"wall": time.Since(start).Seconds(), "planned": planned, "completed": completed, "timed_out": timedOut}
-	if timedOut && !shape.required {
+	if timedOut && !shape.unlimited {
 		err = nil
 	}
 	return result, err
@@ -129,7 +133,7 @@ func (s *store) measure(shape shape) error {
 			return fmt.Errorf("failed to prepare: %w", err)
 		}
 	}
-	report{"name": shape.name, "title": shape.title, "writes": shape.writes}.printAndWait()
+	report{"name": shape.name, "title": shape.title, "writes": shape.writes, "requests": shape.requests}.printAndWait()
 
 	s.extra = report{}
 	var stopProbe func() (time.Duration, error)
@@ -160,7 +164,7 @@ func (s *store) measure(shape shape) error {
 
 // shapes lists the shapes in the order in which they run. All writes up to "hash" give the same history in every run.
 func (s *store) shapes() []shape {
-	return slices.Concat([]shape{s.load()}, s.ranges(), s.quietWatches(), s.versions(), []shape{s.hash()}, s.writes())
+	return slices.Concat([]shape{s.load()}, s.ranges(), s.quietWatches(), s.versions(), []shape{s.hash()}, s.aged(), s.writes())
 }
 
 func run() error {
@@ -178,25 +182,28 @@ func run() error {
 		}
 		return nil
 	}
-	for _, name := range flag.Args() {
-		if !slices.ContainsFunc(shapes, func(shape shape) bool { return shape.name == name }) {
-			return fmt.Errorf("unknown shape %q (see -list)", name)
-		}
-	}
 	for _, client := range []**clientv3.Client{&s.client, &s.other} {
 		var err error
 		if *client, err = connect(); err != nil {
 			return err
 		}
 	}
-	for _, shape := range shapes {
-		if shape.required || slices.Contains(flag.Args(), shape.name) {
-			if err := s.measure(shape); err != nil {
-				return fmt.Errorf("%s: %w", shape.name, err)
-			}
+	for {
+		line, err := input.ReadString('\n')
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return fmt.Errorf("failed to read the standard input: %w", err)
+		}
+		name := strings.TrimSpace(line)
+		at := slices.IndexFunc(shapes, func(shape shape) bool { return shape.name == name })
+		if at < 0 {
+			return fmt.Errorf("unknown shape %q (see -list)", name)
+		}
+		if err := s.measure(shapes[at]); err != nil {
+			return fmt.Errorf("%s: %w", name, err)
 		}
 	}
-	return nil
 }
 
 func main() {

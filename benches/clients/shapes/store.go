@@ -30,6 +30,8 @@ type store struct {
 	loaded, current snapshot
 	// quietRevisions are the revisions at which the quiet keys were written.
 	quietRevisions []int64
+	// draws counts the random samples of keys, and seeds the next.
+	draws uint64
 	// extra holds further results of the running shape.
 	extra report
 }

@@ -7,7 +7,6 @@ import (
 	"math"
 	"slices"
 
-	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
@@ -24,55 +23,6 @@ func (s *store) compare() shape {
 				return err
 			}
 			return expect("the comparison", response.Succeeded, true)
-		},
-	}
-}
-
-// guarded updates keys as Kubernetes does. Afterwards, the model is valid only for the set of keys.
-func (s *store) guarded() shape {
-	const watchers = 3
-	count := min(*keys, 50_000)
-	var order []int
-	var revision int64
-	update := func(ctx context.Context, n int) error {
-		e := s.current.entries[order[n]]
-		unchanged := clientv3.Compare(clientv3.ModRevision(e.key()), "=", e.mod)
-		response, err := s.client.Txn(ctx).If(unchanged).Then(e.updated().put()).Else(clientv3.OpGet(e.key())).Commit()
-		if err != nil {
-			return err
-		}
-		return expect("the comparison", response.Succeeded, true)
-	}
-	check := func(n int, event *clientv3.Event) error {
-		before, err := s.current.find(event.Kv.Key)
-		if err != nil {
-			return err
-		}
-		after := before.updated()
-		after.mod = revision + 1 + int64(n)
-		return errors.Join(before.check(event.PrevKv), after.check(event.Kv))
-	}
-	var watches []clientv3.WatchChan
-	return shape{
-		name: "guarded", title: fmt.Sprintf("%d guarded updates with three `prev_kv` watchers", count), writes: true,
-		prepare: func(ctx context.Context) error {
-			order = scattered(len(s.current.entries), 3)
-			if err := s.connectWatchers(watchers)(ctx); err != nil {
-				return err
-			}
-			for _, client := range s.watchers {
-				watch := client.Watch(ctx, prefix, clientv3.WithPrefix(), clientv3.WithPrevKV(), clientv3.WithCreatedNotify())
-				revision, watches = (<-watch).Header.Revision, append(watches, watch)
-			}
-			return nil
-		},
-		run: func(ctx context.Context, _ int) error {
-			return parallel(ctx, watchers+1, watchers+1, func(ctx context.Context, n int) error {
-				if n < watchers {
-					return receive(ctx, watches[n], count, check)
-				}
-				return parallel(ctx, callers, count, update)
-			})
 		},
 	}
 }
@@ -166,15 +116,9 @@ func (s *store) deletions() []shape {
 		},
 		{
 			name: "compact", title: "Compacting those deletions", writes: true, probe: true, prepare: deleteMost,
-			run: func(ctx context.Context, _ int) error {
-				_, err := s.client.Compact(ctx, revision, clientv3.WithCompactPhysical())
-				return err
-			},
+			run: func(ctx context.Context, _ int) error { return s.compact(ctx, revision) },
 			verify: func(ctx context.Context) error {
-				if _, err := s.client.Get(ctx, prefix, clientv3.WithRev(revision-1)); !errors.Is(err, rpctypes.ErrCompacted) {
-					return fmt.Errorf("a get of a compacted revision returned the error %v", err)
-				}
-				return s.page(ctx, survivors, 0)
+				return errors.Join(s.expectCompacted(ctx, revision), s.page(ctx, survivors, 0))
 			},
 		},
 	}
@@ -241,5 +185,5 @@ func (s *store) revoke() shape {
 }
 
 func (s *store) writes() []shape {
-	return slices.Concat([]shape{s.compare(), s.guarded(), s.manyWatchers()}, s.deletions(), []shape{s.grants(), s.revoke()})
+	return slices.Concat([]shape{s.compare(), s.manyWatchers()}, s.deletions(), []shape{s.grants(), s.revoke()})
 }

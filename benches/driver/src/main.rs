@@ -11,6 +11,7 @@ mod bench;
 mod cluster;
 mod network;
 mod programs;
+mod shape_client;
 mod stats;
 mod steady;
 mod usage;

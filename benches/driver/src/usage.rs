@@ -43,6 +43,19 @@ pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
     Ok(Duration::new(time.tv_sec.try_into()?, time.tv_nsec.try_into()?).as_secs_f64())
 }
 
+/// Returns the CPU time of a process's thread, if it has one with that name.
+pub(crate) fn thread_seconds(pid: u32, name: &str) -> Result<Option<f64>> {
+    for task in std::fs::read_dir(format!("/proc/{pid}/task"))? {
+        let task = task?.path();
+        // Other threads may exit in the meantime.
+        if read_to_string(task.join("comm")).is_ok_and(|comm| comm.trim_end() == name) {
+            let nanos = &words(&read_to_string(task.join("schedstat"))?)[0];
+            return Ok(Some(nanos.parse::<f64>()? / 1e9));
+        }
+    }
+    Ok(None)
+}
+
 /// Returns `RssAnon` (the heap), `VmRSS` or `VmHWM` (its peak).
 pub(crate) fn memory_mib(pid: u32, name: &str) -> Result<f64> {
     let value = field(&format!("/proc/{pid}/status"), name)?;

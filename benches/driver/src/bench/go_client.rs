@@ -1,43 +1,75 @@
-//! Throughput under etcd's own client.
+//! Throughput and cost on an aged store, under etcd's own client.
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
+use serde_json::Value;
 use varve_testkit::TIMEOUT;
 
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::programs::go_client;
-use crate::stats::{Table, number, paired};
-use crate::usage::{measure, wait_until_idle};
+use crate::shape_client::ShapeClient;
+use crate::stats::{Run, Table, figure, median, number, paired};
 
-pub(super) const HELP: &str = "Compares two servers under etcd's Go client, without CPU pinning
+pub(super) const HELP: &str = "Compares two servers on an aged store under etcd's Go client, without CPU pinning
 
-All callers share one connection to the leader, and one key with a value of 256 B.
+The client loads keys of 500 B, and overwrites twice as many random ones with ten compactions. It then repeats each shape
+on both clusters, and checks every response. All callers share one connection to the leader.
 
-  --members N   Members of each cluster [default: 1]
-  --rounds N    Rounds of A B B A per workload [default: 3]
-  --requests N  Requests per run; a single caller sends a tenth of them [default: 50000]";
+  --members N    Members of each cluster [default: 1]
+  --rounds N     Rounds of A B B A per shape [default: 3]
+  --keys N       Number of keys [default: 1000000]
+  --shapes LIST  The shapes to repeat [default: guarded,get,guarded-1,compact-updates]";
+
+fn metrics(shape: &Value) -> Run {
+    let [requests, wall, cpu] = ["requests", "wall", "cpu"].map(|name| number(&shape[name]));
+    let mut metrics = if requests > 0.0 {
+        vec![
+            ("Requests/s", requests / wall),
+            ("CPU per request (us)", cpu * 1e6 / requests),
+        ]
+    } else {
+        vec![("Elapsed (ms)", wall * 1e3), ("CPU (ms)", cpu * 1e3)]
+    };
+    if let Some(seconds) = shape["longest_put"].as_f64() {
+        metrics.push(("Longest put (ms)", seconds * 1e3));
+    }
+    metrics
+}
 
 pub(super) fn run(args: &Args) -> Result<()> {
-    let ([a, b], client) = (args.sides()?, go_client("calls")?);
+    let ([a, b], keys) = (args.sides()?, args.get::<u32>("--keys")?);
+    let program = go_client("shapes")?.with(format!("-keys={keys}"));
     let start = |server| Cluster::running(args, server, args.get("--members")?);
-    let (requests, clusters) = (args.get::<u32>("--requests")?, [start(&a)?, start(&b)?]);
+    let clusters = [start(&a)?, start(&b)?];
+    let connect = |side: usize| ShapeClient::new(&program, &clusters[side], 5 * TIMEOUT);
+    let mut clients = [connect(0)?, connect(1)?];
+    let mut trial = |side: usize, name: &str| {
+        let shape = clients[side].prepare(name)?;
+        let shape = clients[side].run(shape)?;
+        ensure!(shape["timed_out"] == false, "{name} timed out");
+        Ok(shape)
+    };
     let mut table = Table::comparing(args, [&a.name, &b.name])?;
-    for (kind, callers, divisor) in [("put", 100, 1), ("get", 100, 1), ("put", 1, 10)] {
-        let pairs = paired(args.get("--rounds")?, |side| {
-            let (cluster, calls) = (&clusters[side], requests / divisor);
-            let leader = cluster.apis()[cluster.leader()?].address();
-            let client = client.with(format!("{leader} {kind} {calls} {callers}"));
-            let (seconds, used) = measure(&cluster.pids(), || {
-                let seconds = number(&client.json()?);
-                wait_until_idle(&cluster.pids(), TIMEOUT);
-                Ok(seconds)
-            })?;
-            Ok(vec![
-                ("Requests/s", f64::from(calls) / seconds),
-                ("CPU per request (us)", used.cpu * 1e6 / f64::from(calls)),
-            ])
-        })?;
-        table.compare(&format!("{kind}-{callers}"), &pairs)?;
+    for name in ["load", "age"] {
+        let pair = [trial(0, name)?, trial(1, name)?];
+        table.compare(name, &[pair.each_ref().map(metrics)])?;
     }
+    let mut notes = Vec::new();
+    for name in args.list::<String>("--shapes")? {
+        let pairs = paired(args.get("--rounds")?, |side| trial(side, &name))?;
+        let runs: Vec<_> = pairs.iter().map(|p| p.each_ref().map(metrics)).collect();
+        table.compare(&name, &runs)?;
+        let per_request =
+            |[_, b]: &[Value; 2]| number(&b["apply_cpu"]) * 1e6 / number(&b["requests"]);
+        let applying = median(pairs.iter().map(per_request));
+        if name == "guarded" && applying.is_finite() {
+            let micros = figure(applying);
+            notes.push(format!(
+                "The apply thread of {}'s leader used {micros} us per guarded update.",
+                b.name
+            ));
+        }
+    }
+    println!("\n{}", notes.join("\n"));
     Ok(())
 }

@@ -10,13 +10,14 @@ use serde_json::{Map, Value};
 use crate::args::Args;
 use crate::cluster::Cluster;
 use crate::programs::{Piped, Program, go_client};
+use crate::shape_client::ShapeClient;
 use crate::stats::{Table, figure, number};
-use crate::usage::{measure, memory_mib, peak_heap, wait_until_idle};
 
 pub(super) const HELP: &str = "Measures each request shape on one member, with etcd's Go client
 
-The client loads keys of 500 B in scattered order, changes 1.3% of them, and checks every response. Results are merged
-into DIR/KEYS.json, so you can rerun one store or shape. Without --etcd and --varve, the saved results are printed.
+The client loads keys of 500 B in scattered order, changes 1.3% of them, and checks every response. The shapes after
+`age` run on an aged store if you select it. Results are merged into DIR/KEYS.json, so you can rerun one store or shape.
+Without --etcd and --varve, the saved results are printed.
 
 The CPU time of writes includes background work. Heap growth misses memory that the allocator kept from earlier shapes.
 The longest put is that of another client, which sends one every 20 ms. ~ marks an extrapolation, and > a timeout.
@@ -28,14 +29,15 @@ The longest put is that of another client, which sends one every 20 ms. ~ marks 
   --list               Print the shapes and exit
   --only LIST          Shapes to run; * is a wildcard [default: *]
   --skip LIST          Shapes to skip
-  --time-limit N       Seconds per shape, except for the load [default: 120]
+  --time-limit N       Seconds per shape, except for `load` and `age` [default: 120]
   --sample-seconds N   Stop repeating a request after this time, and extrapolate [default: 4]
   --perf LIST          Shapes to profile into DIR/KEYS-STORE-SHAPE.perf
   --perf-options TEXT  Options for perf record [default: -F 2000 -g]
   --dir DIR            Where data, results and profiles go [default: target/shapes]";
 
-const METRICS: [(&str, &str, f64); 4] = [
+const METRICS: [(&str, &str, f64); 5] = [
     ("cpu", "CPU (ms)", 1e3),
+    ("apply_cpu", "Apply thread's CPU (ms)", 1e3),
     ("wall", "Elapsed (ms)", 1e3),
     ("heap", "Heap growth (MiB)", 1.0),
     ("longest_put", "Longest put (ms)", 1e3),
@@ -52,35 +54,13 @@ fn glob(pattern: &str, name: &str) -> bool {
     rest.is_some_and(|rest| (0..=rest.len()).any(|at| glob(pattern, &rest[at..])))
 }
 
-/// Runs a prepared shape. `clients/shapes/main.go` describes the exchange with the client.
-fn run_shape(client: &mut Piped, shape: &mut Value, pid: u32, limit: Duration) -> Result<()> {
-    let mut advance = |shape: &mut Value| {
-        client.send("")?;
-        for (name, value) in serde_json::from_str::<Results>(&client.line()?)? {
-            shape[name] = value;
-        }
-        anyhow::Ok(())
-    };
-    let before = memory_mib(pid, "RssAnon")?;
-    let work = || {
-        advance(shape)?;
-        if shape["writes"] == true {
-            wait_until_idle(&[pid], limit);
-        }
-        memory_mib(pid, "RssAnon")
-    };
-    let ((after, used), peak) = peak_heap(pid, || measure(&[pid], work))?;
-    (shape["cpu"], shape["heap"]) = (used.cpu.into(), (peak.max(after) - before).round().into());
-    advance(shape)
-}
-
 fn cell(shape: &Value, baseline: &Value, metric: &str, unit: f64) -> String {
     let read = |shape: &Value| {
         let value = number(&shape[metric]) * unit;
         let scale = number(&shape["planned"]) / number(&shape["completed"]);
         match metric {
             _ if shape["timed_out"] == true => (">", value),
-            "cpu" | "wall" if scale > 1.0 => ("~", value * scale),
+            "cpu" | "apply_cpu" | "wall" if scale > 1.0 => ("~", value * scale),
             _ => ("", value),
         }
     };
@@ -149,7 +129,7 @@ pub(super) fn run(args: &Args) -> Result<()> {
         Ok(move |name: &str| patterns.iter().any(|pattern| glob(pattern, name)))
     };
     let (only, skip, profile) = (matcher("--only")?, matcher("--skip")?, matcher("--perf")?);
-    shapes.retain(|(name, _)| only(name) && !skip(name));
+    shapes.retain(|(name, _)| name == "load" || only(name) && !skip(name));
 
     let mut servers = args.etcd_and([]);
     for build in args.all("--varve") {
@@ -164,30 +144,28 @@ pub(super) fn run(args: &Args) -> Result<()> {
     let mut results: Value = serde_json::from_slice(&fs::read(&file).unwrap_or("{}".into()))?;
     for server in &servers {
         let (cluster, store) = (Cluster::running(args, server, 1)?, &server.name);
-        let (pid, address) = (cluster.pids()[0], cluster.apis()[0].address());
-        let client = client.with(format!("-endpoint={address}"));
-        let mut client = client.args(shapes.iter().map(|(name, _)| name)).piped()?;
-        while let Ok(mut shape) = client.json() {
-            let name = text(&shape["name"]);
+        let (pid, mut client) = (
+            cluster.pids()[0],
+            ShapeClient::new(&client, &cluster, limit)?,
+        );
+        for (name, _) in &shapes {
             eprintln!("{store}: {name}");
-            wait_until_idle(&[pid], limit);
+            let shape = client.prepare(name)?;
             // perf records from the shell's first line until the shell exits.
             let perf = Program::new("perf")
                 .with(format!("record --pid={pid}"))
                 .with(args.text("--perf-options")?)
                 .args([format!("--output={stem}-{store}-{name}.perf")])
                 .args(["--", "sh", "-c", "echo; cat"]);
-            let mut perf = profile(&name).then(|| perf.piped()).transpose()?;
+            let mut perf = profile(name).then(|| perf.piped()).transpose()?;
             perf.as_mut().map(Piped::line).transpose()?;
-            run_shape(&mut client, &mut shape, pid, limit)?;
+            let shape = client.run(shape)?;
             if let Some(mut perf) = perf {
                 ensure!(perf.child.wait()?.success(), "perf record failed");
             }
             results[store][name] = shape;
             fs::write(&file, format!("{results:#}"))?;
         }
-        let status = client.child.wait()?;
-        ensure!(status.success(), "the client failed against {store}");
     }
     report(results.as_object().context("invalid results")?, &shapes)
 }
