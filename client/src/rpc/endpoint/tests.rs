@@ -85,7 +85,9 @@ fn only_credentials_are_masked() {
 
 #[test]
 fn masking_never_changes_what_is_dialed() {
-    const PARTS: [&str; 10] = ["http://", "unix:", "é", "1", ":", "/", "@", "[", "]", ","];
+    const PARTS: [&str; 10] = [
+        "http://", "unix:", "\u{e9}", "1", ":", "/", "@", "[", "]", ",",
+    ];
     let meaning = |texts: &[String]| -> Vec<_> {
         let endpoints = texts.iter().map(|text| text.parse::<Endpoint>().ok());
         endpoints
