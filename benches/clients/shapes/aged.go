@@ -141,10 +141,11 @@ func (s *store) guarded(name, subject string, callers, count int) shape {
 	}
 }
 
+// compactUpdates ends with the response. Waiting for idle members would count the probe, which keeps three etcd members busy.
 func (s *store) compactUpdates() shape {
 	var revision int64
 	return shape{
-		name: "compact-updates", title: fmt.Sprintf("Compacting after %d overwrites", *keys/5), writes: true, probe: true,
+		name: "compact-updates", title: fmt.Sprintf("Compacting after %d overwrites", *keys/5), probe: true,
 		prepare: func(ctx context.Context) (err error) {
 			revision, err = s.overwrite(ctx)
 			return err
