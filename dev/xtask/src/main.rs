@@ -1,5 +1,4 @@
-//! Chores of the repository, each a subcommand: `cargo xtask codegen`, `cargo xtask drill`,
-//! `cargo xtask pages`, `cargo xtask reference`, `cargo xtask tidy`.
+//! Chores of the repository, each a subcommand of `cargo xtask`.
 //!
 //! Run by people and by CI, never by the build: what it generates is committed.
 #![forbid(unsafe_code)]
@@ -9,6 +8,7 @@
     reason = "a command line tool complains on stderr"
 )]
 
+mod charts;
 mod codegen;
 mod drill;
 mod pages;
@@ -20,6 +20,8 @@ use std::process::ExitCode;
 
 const USAGE: &str = "usage: cargo xtask <command>
 
+  charts             draw the charts of the performance pages from their tables
+  charts --check     fail when a chart differs from its table
   codegen            compile proto/proto/*.proto into proto/src/gen
   codegen --check    fail when proto/src/gen is not what codegen would write
   drill --seed N     run random operator actions against real processes; --help lists the options
@@ -34,6 +36,8 @@ fn main() -> ExitCode {
     let args: Vec<&str> = args.iter().map(String::as_str).collect();
     let root = workspace_root();
     let outcome = match args[..] {
+        ["charts"] => charts::run(&root, false),
+        ["charts", "--check"] => charts::run(&root, true),
         ["codegen"] => codegen::write(&root),
         ["codegen", "--check"] => codegen::check(&root),
         ["drill", ref options @ ..] => Err(drill::exec(&root, options)),
