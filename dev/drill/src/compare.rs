@@ -302,6 +302,9 @@ impl Comparison {
     fn can_compare(&mut self, method: &str, message: &Value) -> Result<bool> {
         Ok(match method {
             "V2" => self.etcd < [3, 6, 0],
+            // etcd 3.5.0 and 3.5.1 then remap the database as it grows, and can segfault if a watcher is catching up
+            // (etcd-io/etcd#13505 and #13701).
+            "Defragment" => !matches!(self.etcd, [3, 5, 0 | 1]),
             _ if message.is_null() => true,
             // The drill could no longer log in as root.
             "UserAdd" | "UserChangePassword" if message["name"] == "root" => {
