@@ -59,8 +59,10 @@ def crate_text(crate: dict[str, Any], standard: Path) -> bytes:
                 f"{lines[0]}: the crate has no license file, and {standard} has no text for its license "
                 f"({crate['license'] or 'none declared'}). Use a release that includes its license, or another crate."
             )
+        holders = fields["Authors"] or f"The authors of {crate['name']}"
         for path in substitutes:
-            text += section(f"Standard {path.stem} text, because the crate includes no license", path)
+            template = section(f"Standard {path.stem} text, because the crate includes no license", path)
+            text += template.replace(b"<year> <copyright holders>", holders.encode())
     return text + b"".join(section(name, files[name]) for name in sorted(files))
 
 

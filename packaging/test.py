@@ -275,7 +275,7 @@ class Packages(unittest.TestCase):
         self.assertIn("license text of glibc", failure(*command, VARVE_GLIBC_LICENSES=str(root / "missing")))
         run(*command)
         text = (root / "licenses/dep-1.0.0.txt").read_text()
-        self.assertRegex(text, r"(?s)Some Author.*Permission is hereby granted.*vendor/LICENSE")
+        self.assertRegex(text, r"(?s)Copyright \(c\) Some Author.*Permission is hereby granted.*vendor/LICENSE")
 
     def test_debian_configuration_is_not_world_readable(self) -> None:
         assets = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]
