@@ -16,6 +16,7 @@ import sbom
 
 LEGAL_FILE = re.compile(r"licen[cs]e|copying|copyright|notice|^authors", re.IGNORECASE)
 LICENSE_FILE = re.compile(r"(un)?licen[cs]e[^/]*|copying[^/]*|licenses/.*", re.IGNORECASE)
+HOLDER_PLACEHOLDER = re.compile(rb"<year> <[^>]+>|<copyright notice>", re.IGNORECASE)
 SOURCE_SUFFIXES = {".rs", ".c", ".h", ".py", ".sh", ".toml", ".yml"}
 # A shorter file only names a license, or is a symbolic link that was published as text.
 SHORTEST_LICENSE_BYTES = 300
@@ -62,7 +63,7 @@ def crate_text(crate: dict[str, Any], standard: Path) -> bytes:
         holders = fields["Authors"] or f"The authors of {crate['name']}"
         for path in substitutes:
             template = section(f"Standard {path.stem} text, because the crate includes no license", path)
-            text += template.replace(b"<year> <copyright holders>", holders.encode())
+            text += holders.encode().join(HOLDER_PLACEHOLDER.split(template))
     return text + b"".join(section(name, files[name]) for name in sorted(files))
 
 

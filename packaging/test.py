@@ -277,6 +277,12 @@ class Packages(unittest.TestCase):
         text = (root / "licenses/dep-1.0.0.txt").read_text()
         self.assertRegex(text, r"(?s)Copyright \(c\) Some Author.*Permission is hereby granted.*vendor/LICENSE")
 
+        for spdx in ("MIT", "BSD-2-Clause", "ISC"):
+            shutil.rmtree(root / "licenses")
+            write_crate("dep", f'license = "{spdx}"')
+            run(*command)
+            self.assertIn("The authors of dep", (root / "licenses/dep-1.0.0.txt").read_text())
+
     def test_debian_configuration_is_not_world_readable(self) -> None:
         assets = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]["assets"]
         self.assertEqual([mode for _, path, mode in assets if path == "etc/default/varve"], ["600"])
