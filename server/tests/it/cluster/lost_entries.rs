@@ -1,5 +1,8 @@
 //! A member whose WAL is older than it should be, mostly as one of two voters, which no quorum can replace.
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, Entry, EntryType};
@@ -350,6 +353,24 @@ fn empty_members_do_not_bootstrap_again_while_a_peer_has_a_database() {
         wait_logged(&group, seat, "the cluster has already been bootstrapped");
         assert!(!group.seats[seat].data_dir.join("member/wal").exists());
     }
+}
+
+#[test]
+fn a_waiting_member_responds_to_a_request_that_spans_its_rounds() {
+    let mut group = lose_all_but_one_database();
+    group.start(0, &ALL, "new");
+    wait_logged(&group, 0, "is waiting for its peers");
+    let url = group.seats[0].peer_url();
+    let mut stream = TcpStream::connect(url.strip_prefix("http://").unwrap()).unwrap();
+    stream.write_all(b"GET /members HTTP/1.1\r\n").unwrap();
+    // The member pauses for at most a second between rounds.
+    std::thread::sleep(Duration::from_secs(3));
+    let rest = b"Host: peer\r\nConnection: close\r\n\r\n";
+    stream.write_all(rest).unwrap();
+    let mut response = String::new();
+    stream.read_to_string(&mut response).unwrap();
+    let headers = response.to_lowercase();
+    assert!(headers.contains("x-varve-has-run"), "{response}");
 }
 
 #[test]
