@@ -144,6 +144,8 @@ fn expensive() -> TxnRequest {
 #[test]
 fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
     const FLOOD: u64 = 40;
+    // The window depends on the measured latency. The largest initial one admits 15 of these requests.
+    const AHEAD: u64 = FLOOD / 2;
     require_varve();
     let mut group = Group::new(vec![varve("3.6"), varve("3.6")]).unwrap();
     // The leader keeps its role while the follower is frozen.
@@ -185,7 +187,7 @@ fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
         follower.signal(Signal::CONT);
         // In arrival order, the whole flood would run first.
         let position = write.await.unwrap().abs_diff(before);
-        assert!(position < FLOOD / 4, "{position}");
+        assert!(position < AHEAD, "{position}");
         for call in flood {
             call.await.unwrap().unwrap();
         }
@@ -196,7 +198,7 @@ fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
         wait_for("an empty queue", || (counts(leader)[0] == 0).then_some(()));
         follower.signal(Signal::CONT);
         let position = modest.put("modest", "").await.abs_diff(before);
-        assert!(position < FLOOD / 4, "{position}");
+        assert!(position < AHEAD, "{position}");
     }));
     let load = get(leader.address, "/varve/load").unwrap();
     let load: serde_json::Value = serde_json::from_str(&load).unwrap();
