@@ -54,6 +54,7 @@ impl std::error::Error for Found {}
 struct Comparison {
     nodes: [Node; 4],
     etcd: Version,
+    may_defragment: bool,
     dump: PathBuf,
     bug: Option<Bug>,
     watches: Vec<Watch>,
@@ -91,6 +92,7 @@ pub(crate) fn run(plan: &Plan, mixed: Mixed, programs: &Programs, dir: &Path) ->
     let mut comparison = Comparison {
         nodes,
         etcd: etcd.version,
+        may_defragment: etcd.survives_defragmentation(),
         dump: programs.dump.clone(),
         bug: plan.settings.bug,
         watches: Vec::new(),
@@ -302,9 +304,7 @@ impl Comparison {
     fn can_compare(&mut self, method: &str, message: &Value) -> Result<bool> {
         Ok(match method {
             "V2" => self.etcd < [3, 6, 0],
-            // etcd 3.5.0 and 3.5.1 then remap the database as it grows, and can segfault if a watcher is catching up
-            // (etcd-io/etcd#13505 and #13701).
-            "Defragment" => !matches!(self.etcd, [3, 5, 0 | 1]),
+            "Defragment" => self.may_defragment,
             _ if message.is_null() => true,
             // The drill could no longer log in as root.
             "UserAdd" | "UserChangePassword" if message["name"] == "root" => {

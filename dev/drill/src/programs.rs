@@ -24,6 +24,12 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// After a defragmentation, etcd 3.5.0 and 3.5.1 remap the database as it grows, and can segfault if a watcher is catching
+    /// up (etcd-io/etcd#13505 and #13701).
+    pub(crate) fn survives_defragmentation(&self) -> bool {
+        !(self.is_etcd && matches!(self.version, [3, 5, 0 | 1]))
+    }
+
     pub(crate) fn find(path: &Path) -> Result<Self> {
         let path = std::path::absolute(path)?;
         let version = run(Command::new(&path).arg("--version"))?;

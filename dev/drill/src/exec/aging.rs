@@ -15,11 +15,12 @@ const LEASE_PERIOD: u32 = 10;
 const FIRST_LEASE: u32 = 1 << 24;
 
 impl World {
-    pub(super) fn age(&mut self, name: Name, aging: Aging) -> Result<()> {
+    pub(super) fn age(&mut self, name: Name, mut aging: Aging) -> Result<()> {
         self.active(name)?;
         let serves = !self.settle(&[name])?.is_empty();
         require(serves, "the member does not serve")?;
         let first_lease = FIRST_LEASE + (u32::try_from(self.unique())? << u16::BITS);
+        aging.defragment &= self.server(&self.members[&name]).survives_defragmentation();
         let endpoint = self.endpoint(name)?;
         // Each background read would return all of the large values.
         let _paused = self.clients.pause.write();
