@@ -144,8 +144,6 @@ fn expensive() -> TxnRequest {
 #[test]
 fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
     const FLOOD: u64 = 40;
-    // The window depends on the measured latency. The largest initial one admits 15 of these requests.
-    const AHEAD: u64 = FLOOD / 2;
     require_varve();
     let mut group = Group::new(vec![varve("3.6"), varve("3.6")]).unwrap();
     // The leader keeps its role while the follower is frozen.
@@ -176,29 +174,32 @@ fn a_modest_write_overtakes_a_backlog_and_abandoned_requests_never_run() {
             });
             let calls: Vec<_> = calls.collect();
             wait_for_calls(FLOOD);
-            calls
+            // The window depends on the measured latency. The largest initial one admits 15 of these requests.
+            let [_, admitted, _] = counts(leader);
+            assert!(admitted < FLOOD / 2, "{admitted}");
+            (calls, admitted)
         };
 
         let before = modest.put("modest", "").await;
-        let flood = freeze_and_flood();
+        let (flood, admitted) = freeze_and_flood();
         let mut client = modest.clone();
         let write = tokio::spawn(async move { client.put("modest", "").await });
         wait_for_calls(FLOOD + 1);
         follower.signal(Signal::CONT);
         // In arrival order, the whole flood would run first.
         let position = write.await.unwrap().abs_diff(before);
-        assert!(position < AHEAD, "{position}");
+        assert_eq!(position, admitted + 1);
         for call in flood {
             call.await.unwrap().unwrap();
         }
 
         let before = modest.put("modest", "").await;
-        let flood = freeze_and_flood();
+        let (flood, admitted) = freeze_and_flood();
         flood.iter().for_each(tokio::task::JoinHandle::abort);
         wait_for("an empty queue", || (counts(leader)[0] == 0).then_some(()));
         follower.signal(Signal::CONT);
         let position = modest.put("modest", "").await.abs_diff(before);
-        assert!(position < AHEAD, "{position}");
+        assert_eq!(position, admitted + 1);
     }));
     let load = get(leader.address, "/varve/load").unwrap();
     let load: serde_json::Value = serde_json::from_str(&load).unwrap();
