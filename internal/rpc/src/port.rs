@@ -163,12 +163,18 @@ impl Port {
     where
         F: Fn(Stream, Peer) -> Serving + Clone + Send + 'static,
     {
-        self.accept_for_now(stop, serve).await
+        let mut connections = JoinSet::new();
+        self.accept_into(&mut connections, stop, serve).await;
+        connections
     }
 
-    /// The same for a port that somebody will serve afterwards. What is served ends when this is dropped.
-    pub async fn accept_for_now<F>(&self, stop: watch::Receiver<bool>, serve: F) -> JoinSet<()>
-    where
+    /// Like [`Self::accept`], but the port and the connections outlive the future.
+    pub async fn accept_into<F>(
+        &self,
+        connections: &mut JoinSet<()>,
+        stop: watch::Receiver<bool>,
+        serve: F,
+    ) where
         F: Fn(Stream, Peer) -> Serving + Clone + Send + 'static,
     {
         let Self {
@@ -176,7 +182,6 @@ impl Port {
             gate,
             max_connections,
         } = self;
-        let mut connections = JoinSet::new();
         let mut stopping = pin!(stopped(stop.clone()));
         loop {
             tokio::select! {
@@ -200,7 +205,6 @@ impl Port {
                 Some(_) = connections.join_next() => {}
             }
         }
-        connections
     }
 }
 

@@ -79,6 +79,9 @@ impl HttpHandler for NothingYet {
         if let Some((name, value)) = header {
             answer.headers_mut().insert(name, value);
         }
+        // A later request on this connection would get an outdated response.
+        let close = HeaderValue::from_static("close");
+        answer.headers_mut().insert(header::CONNECTION, close);
         Box::pin(ready(answer))
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use tokio::sync::watch;
+use tokio::task::JoinSet;
 use varve_raftnode::DirectIo;
 use varve_rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
@@ -16,6 +17,8 @@ use crate::peers::routes::Early;
 
 /// How long connections may go on once the server stops.
 const DRAIN: Duration = Duration::from_millis(100);
+/// How long a connection that was accepted during startup may take for its request.
+const EARLY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A bound peer URL.
 #[derive(Debug)]
@@ -25,8 +28,11 @@ pub(crate) struct PeerListener {
     pub(crate) write_timeout: Duration,
 }
 
-/// Tells members that ask that there is nothing to tell yet, for as long as it is polled. Those that start
-/// together ask each other who they are, and would all wait.
+/// Accepts connections while it is polled, and responds to one request on each with `early`. Otherwise members that start
+/// together would wait for each other.
+///
+/// Dropping the future does not close those connections. An empty peer would take a reset for a member that is down, and
+/// could bootstrap a new cluster.
 pub(crate) async fn answer_early(listeners: &[PeerListener], early: Early) -> Infallible {
     join_all(
         listeners
@@ -37,6 +43,16 @@ pub(crate) async fn answer_early(listeners: &[PeerListener], early: Early) -> In
     pending().await
 }
 
+/// Tasks that continue when this is dropped.
+#[derive(Default)]
+struct Detached(JoinSet<()>);
+
+impl Drop for Detached {
+    fn drop(&mut self) {
+        self.0.detach_all();
+    }
+}
+
 impl PeerListener {
     async fn answer_early(&self, early: Early) {
         let options = ConnOptions::default();
@@ -45,12 +61,17 @@ impl PeerListener {
             Arc::new(NothingYet { early }),
             options,
         );
-        let (_open, stop) = watch::channel(false);
-        let stopping = stop.clone();
+        // Each connection keeps a sender, because losing the last one also means stop.
+        let (open, stop) = watch::channel(false);
         let serve = move |stream, peer| -> Serving {
-            Box::pin(Arc::clone(&endpoint).serve_stream(stream, peer, stopping.clone()))
+            let (endpoint, open) = (Arc::clone(&endpoint), open.clone());
+            Box::pin(async move {
+                let serving = endpoint.serve_stream(stream, peer, open.subscribe());
+                let _timed_out = tokio::time::timeout(EARLY_TIMEOUT, serving).await;
+            })
         };
-        drop(self.port.accept_for_now(stop, serve).await);
+        let mut connections = Detached::default();
+        self.port.accept_into(&mut connections.0, stop, serve).await;
     }
 
     /// Accepts until `stop` becomes true.

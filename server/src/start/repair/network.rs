@@ -54,27 +54,19 @@ pub(crate) struct HttpNetwork<'a> {
 
 impl<'a> HttpNetwork<'a> {
     /// `meanwhile` responds to the peers while this member waits for them.
-    pub(crate) fn new<'m: 'a>(
+    pub(crate) fn new<'m>(
         repair: &Repair<'_>,
         client: PeerClient,
         runtime: &'a Handle,
         meanwhile: &'a dyn Fn(Early) -> Meanwhile<'m>,
     ) -> Self {
-        // The responder outlives each wait, because dropping it resets its connections. An empty peer would take that for
-        // a member that is down, and could bootstrap a new cluster.
-        let kept: Cell<Option<(Early, Meanwhile<'m>)>> = Cell::new(None);
         let wait: Wait<'a> = Box::new(move |early, future| {
-            let mut responder = match kept.take() {
-                Some((response, responder)) if response == early => responder,
-                _ => meanwhile(early),
-            };
             runtime.block_on(async {
                 tokio::select! {
                     () = future => {}
-                    never = &mut responder => match never {},
+                    never = meanwhile(early) => match never {},
                 }
             });
-            kept.set(Some((early, responder)));
         });
         Self::with_wait(repair, client, wait)
     }

@@ -1,23 +1,83 @@
 //! Properties of the listener before there is a member.
-use tokio::net::TcpListener;
+use std::net::SocketAddr;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::peers::client::PeerClient;
+use crate::peers::routes;
+
+async fn bind() -> ([PeerListener; 1], SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    let listener = PeerListener {
+        port: listener.into(),
+        write_timeout: Duration::from_secs(1),
+    };
+    ([listener], address)
+}
+
+fn client() -> PeerClient {
+    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
+    PeerClient::new(varve_raftnode::PeerClient::new(None, timings))
+}
+
+async fn while_answering<T>(
+    listeners: &[PeerListener],
+    early: Early,
+    future: impl Future<Output = T>,
+) -> T {
+    tokio::select! {
+        output = future => output,
+        never = answer_early(listeners, early) => match never {},
+    }
+}
 
 /// Otherwise members that start together would wait for each other.
 #[tokio::test]
 async fn a_member_that_is_starting_says_so_at_once() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let url = format!("http://{}", listener.local_addr().unwrap());
-    let listeners = [PeerListener {
-        port: listener.into(),
-        write_timeout: Duration::from_secs(1),
-    }];
-    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
-    let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
-    let answer = tokio::select! {
-        answer = client.get(&url, "/members", Duration::from_mins(1)) => answer.unwrap(),
-        never = answer_early(&listeners, Early::Unknown) => match never {},
-    };
-    assert_eq!(answer.status, http::StatusCode::SERVICE_UNAVAILABLE);
+    let (listeners, address) = bind().await;
+    let (client, url) = (client(), format!("http://{address}"));
+    let request = client.get(&url, "/members", Duration::from_mins(1));
+    let answer = while_answering(&listeners, Early::Unknown, request).await;
+    assert_eq!(
+        answer.unwrap().status,
+        http::StatusCode::SERVICE_UNAVAILABLE
+    );
+}
+
+#[tokio::test]
+async fn an_accepted_connection_gets_its_response_after_the_wait_has_ended() {
+    const REQUEST: &[u8] = b"GET /members HTTP/1.1\r\nHost: peer\r\n\r\n";
+    for sent_before in [0, 3, REQUEST.len() - 1] {
+        let (listeners, address) = bind().await;
+        let mut stream = TcpStream::connect(address).await.unwrap();
+        stream.write_all(&REQUEST[..sent_before]).await.unwrap();
+        // Connections are accepted in order, so this response proves that `stream` was accepted.
+        let (client, url) = (client(), format!("http://{address}"));
+        let later = client.get(&url, "/members", Duration::from_mins(1));
+        let answer = while_answering(&listeners, Early::HasRun(7), later).await;
+        answer.unwrap();
+        tokio::task::yield_now().await;
+
+        stream.write_all(&REQUEST[sent_before..]).await.unwrap();
+        let mut response = String::new();
+        stream.read_to_string(&mut response).await.unwrap();
+        let expected = format!("{}: 7", routes::HAS_RUN).to_lowercase();
+        assert!(response.to_lowercase().contains(&expected), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn a_client_that_reuses_connections_gets_the_current_response() {
+    let (listeners, address) = bind().await;
+    let (client, url) = (client(), format!("http://{address}"));
+    for early in [Early::NoData, Early::HasRun(7), Early::NoData] {
+        let request = client.get(&url, "/members", Duration::from_mins(1));
+        let answer = while_answering(&listeners, early, request).await.unwrap();
+        let has_no_data = answer.header(routes::NO_DATA).is_some();
+        assert_eq!(has_no_data, early == Early::NoData);
+        assert_eq!(answer.header("connection"), Some("close"));
+    }
 }
