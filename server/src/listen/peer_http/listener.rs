@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use varve_raftnode::DirectIo;
@@ -17,8 +18,8 @@ use crate::peers::routes::Early;
 
 /// How long connections may go on once the server stops.
 const DRAIN: Duration = Duration::from_millis(100);
-/// How long a connection that was accepted during startup may take for its request.
-const EARLY_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a connection outlives the [`answer_early`] that accepted it.
+const EARLY_GRACE: Duration = Duration::from_secs(10);
 
 /// A bound peer URL.
 #[derive(Debug)]
@@ -28,11 +29,11 @@ pub(crate) struct PeerListener {
     pub(crate) write_timeout: Duration,
 }
 
-/// Accepts connections while it is polled, and responds to one request on each with `early`. Otherwise members that start
-/// together would wait for each other.
+/// Accepts connections while it is polled, and responds with `early`. Otherwise members that start together would wait for
+/// each other.
 ///
-/// Dropping the future does not close those connections. An empty peer would take a reset for a member that is down, and
-/// could bootstrap a new cluster.
+/// Those connections stay open for [`EARLY_GRACE`] after the future is dropped. An empty peer would take a reset for a member
+/// that is down, and could bootstrap a new cluster.
 pub(crate) async fn answer_early(listeners: &[PeerListener], early: Early) -> Infallible {
     join_all(
         listeners
@@ -43,13 +44,22 @@ pub(crate) async fn answer_early(listeners: &[PeerListener], early: Early) -> In
     pending().await
 }
 
-/// Tasks that continue when this is dropped.
-#[derive(Default)]
-struct Detached(JoinSet<()>);
+/// Connections that are closed [`EARLY_GRACE`] after this is dropped.
+struct Lingering {
+    connections: JoinSet<()>,
+    /// Dropping the last sender also stops the connections.
+    stop: watch::Sender<bool>,
+    runtime: Handle,
+}
 
-impl Drop for Detached {
+impl Drop for Lingering {
     fn drop(&mut self) {
-        self.0.detach_all();
+        let (mut connections, stop) = (std::mem::take(&mut self.connections), self.stop.clone());
+        self.runtime.spawn(async move {
+            let drained = async { while connections.join_next().await.is_some() {} };
+            let _timed_out = tokio::time::timeout(EARLY_GRACE, drained).await;
+            drop(stop);
+        });
     }
 }
 
@@ -61,17 +71,17 @@ impl PeerListener {
             Arc::new(NothingYet { early }),
             options,
         );
-        // Each connection keeps a sender, because losing the last one also means stop.
-        let (open, stop) = watch::channel(false);
-        let serve = move |stream, peer| -> Serving {
-            let (endpoint, open) = (Arc::clone(&endpoint), open.clone());
-            Box::pin(async move {
-                let serving = endpoint.serve_stream(stream, peer, open.subscribe());
-                let _timed_out = tokio::time::timeout(EARLY_TIMEOUT, serving).await;
-            })
+        let mut open = Lingering {
+            connections: JoinSet::new(),
+            stop: watch::Sender::new(false),
+            runtime: Handle::current(),
         };
-        let mut connections = Detached::default();
-        self.port.accept_into(&mut connections.0, stop, serve).await;
+        let (stop, stopping) = (open.stop.subscribe(), open.stop.subscribe());
+        let serve = move |stream, peer| -> Serving {
+            Box::pin(Arc::clone(&endpoint).serve_stream(stream, peer, stopping.clone()))
+        };
+        let connections = &mut open.connections;
+        self.port.accept_into(connections, stop, serve).await;
     }
 
     /// Accepts until `stop` becomes true.

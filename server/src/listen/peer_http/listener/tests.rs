@@ -47,25 +47,46 @@ async fn a_member_that_is_starting_says_so_at_once() {
     );
 }
 
+const REQUEST: &[u8] = b"GET /members HTTP/1.1\r\nHost: peer\r\n\r\n";
+
+/// Returns a connection that has sent `sent`, and was accepted during a wait that has ended.
+async fn left_over(sent: &[u8]) -> TcpStream {
+    let (listeners, address) = bind().await;
+    let mut stream = TcpStream::connect(address).await.unwrap();
+    stream.write_all(sent).await.unwrap();
+    // Connections are accepted in order, so this response proves that `stream` was accepted.
+    let (client, url) = (client(), format!("http://{address}"));
+    let later = client.get(&url, "/members", Duration::from_mins(1));
+    let answer = while_answering(&listeners, Early::HasRun(7), later).await;
+    answer.unwrap();
+    tokio::task::yield_now().await;
+    stream
+}
+
 #[tokio::test]
 async fn an_accepted_connection_gets_its_response_after_the_wait_has_ended() {
-    const REQUEST: &[u8] = b"GET /members HTTP/1.1\r\nHost: peer\r\n\r\n";
-    for sent_before in [0, 3, REQUEST.len() - 1] {
-        let (listeners, address) = bind().await;
-        let mut stream = TcpStream::connect(address).await.unwrap();
-        stream.write_all(&REQUEST[..sent_before]).await.unwrap();
-        // Connections are accepted in order, so this response proves that `stream` was accepted.
-        let (client, url) = (client(), format!("http://{address}"));
-        let later = client.get(&url, "/members", Duration::from_mins(1));
-        let answer = while_answering(&listeners, Early::HasRun(7), later).await;
-        answer.unwrap();
-        tokio::task::yield_now().await;
-
-        stream.write_all(&REQUEST[sent_before..]).await.unwrap();
+    for split in [0, 3, REQUEST.len() - 1] {
+        let mut stream = left_over(&REQUEST[..split]).await;
+        stream.write_all(&REQUEST[split..]).await.unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).await.unwrap();
         let expected = format!("{}: 7", routes::HAS_RUN).to_lowercase();
         assert!(response.to_lowercase().contains(&expected), "{response}");
+    }
+}
+
+#[tokio::test]
+async fn a_late_request_gets_no_outdated_response() {
+    for split in [0, 3, REQUEST.len() - 1] {
+        let mut stream = left_over(&REQUEST[..split]).await;
+        tokio::time::pause();
+        tokio::time::sleep(2 * EARLY_GRACE).await;
+        tokio::time::resume();
+        // The closed connection may fail either call.
+        let mut response = String::new();
+        let _written = stream.write_all(&REQUEST[split..]).await;
+        let _read = stream.read_to_string(&mut response).await;
+        assert_eq!(response, "");
     }
 }
 
