@@ -521,7 +521,7 @@ fn make_source(
         if options.lock_memory {
             let filled = usize::try_from(end.min(file_len.load(Ordering::Acquire))).unwrap_or(len);
             map.will_need(0, filled);
-            map.lock(filled).map_err(|e| Error::io("mlock", &path, e))?;
+            map.lock(filled).map_err(|e| lock_failed(&path, len, e))?;
         }
         return Ok(Arc::new(MappedSource {
             map,
@@ -535,6 +535,19 @@ fn make_source(
         file: Arc::clone(file),
         path,
     }))
+}
+
+/// The system reports a low limit as "out of memory" or "not permitted".
+fn lock_failed(path: &Path, map_bytes: usize, cause: std::io::Error) -> Error {
+    let cause = match cause.kind() {
+        kind @ (std::io::ErrorKind::OutOfMemory | std::io::ErrorKind::PermissionDenied) => {
+            let remedy = "raise the locked memory limit (ulimit -l, or LimitMEMLOCK in systemd)";
+            let text = format!("{cause}; to lock another {map_bytes} bytes, {remedy}");
+            std::io::Error::new(kind, text)
+        }
+        _ => cause,
+    };
+    Error::io("mlock", path, cause)
 }
 
 impl Drop for BtreeEngine {

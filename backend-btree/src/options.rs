@@ -45,8 +45,10 @@ pub struct BtreeOptions {
     /// The minimum size of the memory map. A larger map uses only address space, and is remapped
     /// less often as the file grows.
     pub initial_map_bytes: u64,
-    /// Lock the memory map with `mlock`, so that reads never wait for the disk. The process's
-    /// locked memory limit must be at least twice the file size. Has no effect without a map.
+    /// Lock the memory map with `mlock`, so that reads never wait for the disk. Has no effect without a map.
+    ///
+    /// A map is twice the file's size, and a growing file gets a new one while the old one is still locked. The process's
+    /// locked memory limit must therefore be at least three times the file's size, and more beside long reads.
     pub lock_memory: bool,
     /// Write the freelist with every commit. Off by default, as in etcd: opening rebuilds the
     /// freelist by traversing the tree.
