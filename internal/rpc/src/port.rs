@@ -163,12 +163,21 @@ impl Port {
     where
         F: Fn(Stream, Peer) -> Serving + Clone + Send + 'static,
     {
+        self.accept_for_now(stop, serve).await
+    }
+
+    /// The same for a port that somebody will serve afterwards. What is served ends when this is dropped.
+    pub async fn accept_for_now<F>(&self, stop: watch::Receiver<bool>, serve: F) -> JoinSet<()>
+    where
+        F: Fn(Stream, Peer) -> Serving + Clone + Send + 'static,
+    {
         let mut connections = JoinSet::new();
         self.accept_into(&mut connections, stop, serve).await;
         connections
     }
 
-    /// Like [`Self::accept`], but the port and the connections outlive the future.
+    /// Like [`Self::accept_for_now`], but the connections outlive the future.
+    #[doc(hidden)]
     pub async fn accept_into<F>(
         &self,
         connections: &mut JoinSet<()>,
