@@ -63,10 +63,18 @@ async fn left_over(sent: &[u8]) -> TcpStream {
     stream
 }
 
+async fn advance(time: Duration) {
+    tokio::time::pause();
+    tokio::time::sleep(time).await;
+    tokio::time::resume();
+}
+
 #[tokio::test]
 async fn an_accepted_connection_gets_its_response_after_the_wait_has_ended() {
     for split in [0, 3, REQUEST.len() - 1] {
         let mut stream = left_over(&REQUEST[..split]).await;
+        // A peer waits this long for its response.
+        advance(Duration::from_secs(2)).await;
         stream.write_all(&REQUEST[split..]).await.unwrap();
         let mut response = String::new();
         stream.read_to_string(&mut response).await.unwrap();
@@ -79,9 +87,7 @@ async fn an_accepted_connection_gets_its_response_after_the_wait_has_ended() {
 async fn a_late_request_gets_no_outdated_response() {
     for split in [0, 3, REQUEST.len() - 1] {
         let mut stream = left_over(&REQUEST[..split]).await;
-        tokio::time::pause();
-        tokio::time::sleep(2 * EARLY_GRACE).await;
-        tokio::time::resume();
+        advance(2 * EARLY_GRACE).await;
         // The closed connection may fail either call.
         let mut response = String::new();
         let _written = stream.write_all(&REQUEST[split..]).await;
