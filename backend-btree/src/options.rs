@@ -47,8 +47,8 @@ pub struct BtreeOptions {
     pub initial_map_bytes: u64,
     /// Lock the memory map with `mlock`, so that reads never wait for the disk. Has no effect without a map.
     ///
-    /// A map is twice the file's size, and a growing file gets a new one while the old one is still locked. The process's
-    /// locked memory limit must therefore be at least three times the file's size, and more beside long reads.
+    /// A map is twice the file's size, and stays locked until its successor is in use and its readers have ended. The
+    /// process's locked memory limit must therefore be at least four times the file's size.
     pub lock_memory: bool,
     /// Write the freelist with every commit. Off by default, as in etcd: opening rebuilds the
     /// freelist by traversing the tree.
