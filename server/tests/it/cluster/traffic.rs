@@ -78,6 +78,8 @@ struct Shared {
     /// The last revision, once there will be no further.
     last: AtomicI64,
     leases: AtomicU64,
+    /// Read-locked during a grant, so that the write lock suspends grants.
+    grants: tokio::sync::RwLock<()>,
     /// When somebody first heard of a term: its leader gave every lease its whole time again.
     terms: Mutex<BTreeMap<u64, Stamp>>,
     /// Linearizable operations that a member answered.
@@ -107,6 +109,7 @@ impl Traffic {
             busy: AtomicUsize::new(0),
             last: AtomicI64::new(0),
             leases: AtomicU64::new(0),
+            grants: tokio::sync::RwLock::default(),
             terms: Mutex::default(),
             answered: Mutex::default(),
             history: Mutex::default(),
@@ -137,6 +140,11 @@ impl Traffic {
 
     pub(crate) fn go_on(&self) {
         self.shared.paused.store(false, Ordering::SeqCst);
+    }
+
+    /// Waits for running lease grants, and starts no others until the guard is dropped.
+    pub(crate) fn suspend_grants(&self) -> impl Sized + '_ {
+        self.shared.grants.blocking_write()
     }
 
     /// Linearizable operations that these members have answered.

@@ -32,8 +32,16 @@ fn migrate_and_roll_back(etcd: Program, version: &str) {
             }
             traffic.wait_progress(&group.urls());
             let old = std::mem::replace(&mut password, format!("pw{round}{seat}"));
+            // If a lease expires during an auth change, CI's etcd 3.4 and 3.5 reject its revocation, unlike later
+            // patch releases and Varve. See "Minimum etcd releases" in the guide.
+            let no_leases = matches!(version, "3.4" | "3.5").then(|| {
+                let suspended = traffic.suspend_grants();
+                wait_for_no_leases(&group);
+                suspended
+            });
             group.set_password(seat, "traffic", &password);
             group.ctl(&[seat], &["user", "add", &format!("user{round}{seat}:pw")]);
+            drop(no_leases);
             equal_users(&group);
             for at in SEATS {
                 group.ctl(&[at], &["get", "k", &format!("--user=traffic:{password}")]);
@@ -47,6 +55,15 @@ fn migrate_and_roll_back(etcd: Program, version: &str) {
     traffic.finish();
     group.equal_hashes();
     group.assert_no_damage();
+}
+
+fn wait_for_no_leases(group: &Group) {
+    for seat in SEATS {
+        wait_for("the leases to expire", || {
+            let leases = group.ctl(&[seat], &["lease", "list"]);
+            leases.starts_with("found 0 leases").then_some(())
+        });
+    }
 }
 
 /// Removes a member, and adds an empty one at its address as a learner that is then promoted.

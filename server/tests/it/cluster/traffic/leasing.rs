@@ -34,6 +34,7 @@ pub(super) async fn run(number: u64, shared: Arc<Shared>) {
 }
 
 async fn grant(url: &str, ttl: i64, shared: &Shared) -> Option<LeaseRun> {
+    let _granting = shared.grants.read().await;
     let mut client = LeaseClient::new(shared.connect(url).await?);
     let invoked = shared.now();
     let request = LeaseGrantRequest { ttl, id: 0 };
