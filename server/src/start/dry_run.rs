@@ -7,10 +7,11 @@ use std::time::SystemTime;
 
 use varve_backend::{Backend, BackendOptions, Batch, Direction, Engine, KeyRange, MemoryEngine};
 use varve_mvcc::{StoreOptions, schema};
+use varve_proto::raftpb::EntryType;
 use varve_raftnode::membership::Cluster;
 use varve_state::Seeded;
 use varve_state::StartError;
-use varve_state::apply::stored_cluster;
+use varve_state::apply::{conf_change, stored_cluster};
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::layout::{DataDir, unusable};
 use varve_state::directory::read_only::ReadOnlyFs;
@@ -33,7 +34,7 @@ const META_BYTES: usize = 128 << 10;
 
 /// What a successful startup would find.
 pub(crate) struct DryRun {
-    /// The membership recorded in the database.
+    /// The membership at the WAL's commit index.
     pub(crate) cluster: Cluster,
     pub(crate) applied_index: u64,
     pub(crate) last_index: u64,
@@ -84,20 +85,8 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         BackendOptions::default(),
         StoreOptions::default(),
     )?;
-    // Below storage version 3.6, only the rows have the names and the version without a replay.
-    let rows = stored_cluster::read(&stored.store, stored.boot.cluster_id, stored.boot.node_id)?;
-    let mut cluster = stored.membership.cluster.clone();
-    for member in rows.members() {
-        cluster.set_attributes(member.id, member.attributes());
-    }
-    if let Some(version) = rows.version() {
-        cluster.set_version(version);
-    }
-    let has_members =
-        cluster.member(cluster.local_id).is_some() || cluster.is_removed(cluster.local_id);
     let found = DryRun {
-        // etcd 3.4 advances the database's index only when it writes a key.
-        cluster: if has_members { cluster } else { rows },
+        cluster: committed_membership(&stored)?,
         applied_index: stored.durable_index,
         last_index: stored.boot.last_index(),
         has_alarm: has_alarm(stored.store.backend())?,
@@ -118,6 +107,30 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         Seeded::default(),
     )?;
     Ok(found)
+}
+
+/// The member list after a replay of the WAL. The database alone can be a whole batch interval behind.
+fn committed_membership(stored: &Stored) -> Result<Cluster, StartError> {
+    let Stored { boot, store, .. } = stored;
+    let rows = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
+    // etcd 3.4 advances the database's index only when it writes a key, so its rows can be ahead.
+    let start = [&stored.membership.cluster, &rows]
+        .into_iter()
+        .find(|cluster| conf_change::has_listed(cluster, boot.node_id))
+        .unwrap_or(&stored.membership.cluster);
+    let unapplied = stored.durable_index + 1..=boot.commit_index();
+    let entries = boot.entries_where(|entry| {
+        entry.r#type() == EntryType::EntryConfChange && unapplied.contains(&entry.index)
+    });
+    let mut cluster = conf_change::preview(start.clone(), &entries, &stored.known_members);
+    // Below storage version 3.6, only the rows have the names and the version without a replay.
+    for member in rows.members() {
+        cluster.set_attributes(member.id, member.attributes());
+    }
+    if let Some(version) = rows.version() {
+        cluster.set_version(version);
+    }
+    Ok(cluster)
 }
 
 /// The recovery that a start would carry out after the dry run's `failure`, or `None` for an ordinary start.

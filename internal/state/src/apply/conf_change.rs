@@ -2,6 +2,8 @@
 //!
 //! etcd checks each member's own `--max-learners` when it applies a change. Varve's proposer writes the limit into the
 //! entry instead, as a JSON field that etcd ignores, so the verdict follows from the log.
+use std::collections::BTreeSet;
+
 use varve_proto::prost::{DecodeError, Message as _};
 use varve_proto::raftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use varve_proto::rpc::{RpcError, Status};
@@ -109,6 +111,22 @@ pub fn check(cluster: &Cluster, change: &ConfChange) -> Result<(), Status> {
         return Err(RpcError::MemberNotEnoughStarted.into());
     }
     Ok(())
+}
+
+/// The member list after the conf changes among `entries`. It asks no other member, so a learner whose entry carries no
+/// limit is added only if it is among `known_members`.
+pub fn preview(mut cluster: Cluster, entries: &[Entry], known_members: &BTreeSet<u64>) -> Cluster {
+    cluster.max_learners = usize::MAX;
+    for (_, change) in changes(entries) {
+        let is_unproven = adds_learner(&change)
+            && limit(&change).is_none()
+            && !known_members.contains(&change.node_id);
+        if !is_unproven && check(&cluster, &change).is_ok() {
+            // `check` has validated it.
+            drop(cluster.apply(&change));
+        }
+    }
+    cluster
 }
 
 fn rejection(error: MembershipError) -> Status {

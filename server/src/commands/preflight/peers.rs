@@ -64,6 +64,12 @@ pub(super) async fn check(
         return;
     };
     let local = &stored.cluster;
+    if local.member(local.local_id).is_none() {
+        report.warning(
+            "the data directory does not list this member yet, so the peer URLs are taken from \
+             --initial-advertise-peer-urls and --initial-cluster",
+        );
+    }
 
     let mut others = topology.others.clone();
     match fetch(&client, &topology.own_urls).await {

@@ -77,6 +77,18 @@ fn grown(learners: &[u64]) -> Vec<Entry> {
 }
 
 #[test]
+fn a_preview_adds_a_learner_without_a_limit_only_if_it_is_known() {
+    let log = grown(&[2, 3]);
+    let after = |known: u64| {
+        let cluster = conf_change::preview(Cluster::new(0, 1), &log[..4], &[known].into());
+        let state = conf_state(&cluster);
+        (state.voters, state.learners)
+    };
+    assert_eq!(after(2), (vec![1, 2], vec![]));
+    assert_eq!(after(3), (vec![1], vec![3]));
+}
+
+#[test]
 fn authoritative_rows_need_conf_state() {
     assert_eq!(
         records(true, &[1], &[1, 2, 3], &[1, 2, 3]).resolve(),
