@@ -11,7 +11,8 @@ use varve_proto::raftpb::EntryType;
 use varve_raftnode::membership::Cluster;
 use varve_state::Seeded;
 use varve_state::StartError;
-use varve_state::apply::{conf_change, stored_cluster};
+use varve_state::apply::conf_change::{has_listed, have_same_members, preview};
+use varve_state::apply::stored_cluster;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::layout::{DataDir, unusable};
 use varve_state::directory::read_only::ReadOnlyFs;
@@ -34,8 +35,10 @@ const META_BYTES: usize = 128 << 10;
 
 /// What a successful startup would find.
 pub(crate) struct DryRun {
-    /// The membership at the WAL's commit index.
+    /// The membership after the conf changes that the files prove.
     pub(crate) cluster: Cluster,
+    /// Whether the WAL has a further conf change, which the cluster may have accepted.
+    pub(crate) has_undecided_change: bool,
     pub(crate) applied_index: u64,
     pub(crate) last_index: u64,
     pub(crate) has_alarm: bool,
@@ -85,8 +88,10 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         BackendOptions::default(),
         StoreOptions::default(),
     )?;
+    let (cluster, has_undecided_change) = replay_membership(&stored)?;
     let found = DryRun {
-        cluster: committed_membership(&stored)?,
+        cluster,
+        has_undecided_change,
         applied_index: stored.durable_index,
         last_index: stored.boot.last_index(),
         has_alarm: has_alarm(stored.store.backend())?,
@@ -109,20 +114,29 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
     Ok(found)
 }
 
-/// The member list after a replay of the WAL. The database alone can be a whole batch interval behind.
-fn committed_membership(stored: &Stored) -> Result<Cluster, StartError> {
+/// The member list after a replay of the WAL, and whether the outcome of a conf change is unknown.
+///
+/// The database can be a batch interval behind. The commit index reaches the WAL only with the next entry.
+fn replay_membership(stored: &Stored) -> Result<(Cluster, bool), StartError> {
     let Stored { boot, store, .. } = stored;
     let rows = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
-    // etcd 3.4 advances the database's index only when it writes a key, so its rows can be ahead.
-    let start = [&stored.membership.cluster, &rows]
-        .into_iter()
-        .find(|cluster| conf_change::has_listed(cluster, boot.node_id))
-        .unwrap_or(&stored.membership.cluster);
-    let unapplied = stored.durable_index + 1..=boot.commit_index();
-    let entries = boot.entries_where(|entry| {
-        entry.r#type() == EntryType::EntryConfChange && unapplied.contains(&entry.index)
+    let changes = boot.entries_where(|entry| {
+        entry.r#type() == EntryType::EntryConfChange && entry.index > stored.durable_index
     });
-    let mut cluster = conf_change::preview(start.clone(), &entries, &stored.known_members);
+    let committed = &changes[..changes.partition_point(|entry| entry.index <= boot.commit_index())];
+    let start = &stored.membership.cluster;
+    let proven = preview(start.clone(), committed, |id| {
+        stored.known_members.contains(&id)
+    });
+    let latest = preview(start.clone(), &changes, |_| true);
+    // etcd 3.4 advances the database's index only when it writes a key, so its rows can confirm later changes.
+    let is_confirmed = have_same_members(&rows, &latest)
+        && (latest.removed()).all(|id| proven.is_removed(id) || rows.is_removed(id));
+    let is_in_doubt = !is_confirmed && !have_same_members(&proven, &latest);
+    let mut cluster = if is_confirmed { latest } else { proven };
+    if !has_listed(&cluster, boot.node_id) {
+        return Ok((rows, is_in_doubt));
+    }
     // Below storage version 3.6, only the rows have the names and the version without a replay.
     for member in rows.members() {
         cluster.set_attributes(member.id, member.attributes());
@@ -130,7 +144,7 @@ fn committed_membership(stored: &Stored) -> Result<Cluster, StartError> {
     if let Some(version) = rows.version() {
         cluster.set_version(version);
     }
-    Ok(cluster)
+    Ok((cluster, is_in_doubt))
 }
 
 /// The recovery that a start would carry out after the dry run's `failure`, or `None` for an ordinary start.

@@ -11,6 +11,8 @@ use crate::cluster::group::{Group, etcd, etcd_34, etcd_36, etcd_37, varve, wait_
 use crate::golden;
 use crate::harness::{Member, Program, scratch};
 
+mod members;
+
 fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_varve"));
     command.arg("preflight").env_clear();
@@ -296,82 +298,6 @@ fn certificates_and_peers_are_checked_against_the_live_cluster() {
     group.seats[2].kill();
     expect(&mut preflight(&group, 0), 1, "member \"m2\" is down");
     expect(preflight(&group, 0).arg("--offline"), 0, "not checked");
-}
-
-/// A cluster that accepts conf changes at once, and whose databases stay behind their WALs.
-fn with_deferred_commits(members: usize) -> Group {
-    let mut group = Group::new(vec![varve("3.6"); members]).unwrap();
-    group.flags = vec![
-        "--backend-batch-interval=1h".into(),
-        "--strict-reconfig-check=false".into(),
-    ];
-    group.start_all();
-    group
-}
-
-#[test]
-fn peers_are_read_from_the_wal_if_the_database_is_behind() {
-    let mut group = with_deferred_commits(3);
-    expect(&mut preflight(&group, 0), 0, "member \"m2\" (etcd 3.6");
-    let change = |group: &mut Group, args: &[&str]| {
-        group.ctl(&[0], args);
-        // The commit index reaches the WAL with the next entry.
-        group.ctl_at_last(&[0], &["put", "key", "value"]);
-        group.seats[0].kill();
-    };
-
-    let id = group.id(0, 2);
-    group.seats[2].stop();
-    group.wait_healthy(0);
-    change(&mut group, &["member", "remove", &id]);
-    let report = expect(&mut preflight(&group, 0), 0, "fewer than three voters");
-    assert!(!report.contains("m2"), "{report}");
-
-    group.restart(0);
-    let url = group.seats[2].peer_url();
-    change(
-        &mut group,
-        &["member", "add", "m2", "--learner", "--peer-urls", &url],
-    );
-    expect(&mut preflight(&group, 0), 1, &url);
-}
-
-#[test]
-fn a_new_member_without_a_log_gets_a_warning_about_its_peers() {
-    const WARNING: &str = "does not list this member yet";
-    let mut group = with_deferred_commits(2);
-    let new = group.add_seat(varve("3.6"));
-    let url = group.seats[new].peer_url();
-    let leader = group.leader();
-    let add = ["member", "add", "m2", "--learner", "--peer-urls", &url];
-    group.ctl(&[1 - leader], &add);
-    // The other voter still responds to the new member, but cannot become the leader and send it the log.
-    group.seats[leader].kill();
-    group.start(new, &[0, 1, new], "existing");
-    let wal = group.seats[new].data_dir.join("member/wal");
-    wait_for("the WAL", || wal.exists().then_some(()));
-    group.seats[new].kill();
-
-    let check = |group: &Group, status, text| {
-        let mut command = preflight(group, new);
-        command.arg("--initial-cluster-state=existing");
-        command.args(["--initial-advertise-peer-urls", &url, "--initial-cluster"]);
-        expect(
-            command.arg(group.initial_cluster(&[0, 1, new])),
-            status,
-            text,
-        )
-    };
-    check(&group, 1, WARNING);
-
-    group.restart(leader);
-    group.start(new, &[0, 1, new], "existing");
-    wait_for("the learner to serve", || {
-        let read = group.try_ctl(&[new], &["get", "key", "--consistency=s"]);
-        read.status.success().then_some(())
-    });
-    let report = check(&group, 0, "Preflight passed");
-    assert!(!report.contains(WARNING), "{report}");
 }
 
 #[test]

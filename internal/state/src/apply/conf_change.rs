@@ -2,12 +2,10 @@
 //!
 //! etcd checks each member's own `--max-learners` when it applies a change. Varve's proposer writes the limit into the
 //! entry instead, as a JSON field that etcd ignores, so the verdict follows from the log.
-use std::collections::BTreeSet;
-
 use varve_proto::prost::{DecodeError, Message as _};
 use varve_proto::raftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use varve_proto::rpc::{RpcError, Status};
-use varve_raftnode::membership::{Cluster, ConfChangeContext, MembershipError, to_json};
+use varve_raftnode::membership::{Cluster, ConfChangeContext, Member, MembershipError, to_json};
 
 const LIMIT_FIELD: &str = "maxLearners";
 
@@ -113,15 +111,17 @@ pub fn check(cluster: &Cluster, change: &ConfChange) -> Result<(), Status> {
     Ok(())
 }
 
-/// The member list after the conf changes among `entries`. It asks no other member, so a learner whose entry carries no
-/// limit is added only if it is among `known_members`.
-pub fn preview(mut cluster: Cluster, entries: &[Entry], known_members: &BTreeSet<u64>) -> Cluster {
+/// The member list after the conf changes among `entries`. `was_accepted` decides on learners whose entries carry no limit.
+pub fn preview(
+    mut cluster: Cluster,
+    entries: &[Entry],
+    was_accepted: impl Fn(u64) -> bool,
+) -> Cluster {
     cluster.max_learners = usize::MAX;
     for (_, change) in changes(entries) {
-        let is_unproven = adds_learner(&change)
-            && limit(&change).is_none()
-            && !known_members.contains(&change.node_id);
-        if !is_unproven && check(&cluster, &change).is_ok() {
+        let is_rejected =
+            adds_learner(&change) && limit(&change).is_none() && !was_accepted(change.node_id);
+        if !is_rejected && check(&cluster, &change).is_ok() {
             // `check` has validated it.
             drop(cluster.apply(&change));
         }
@@ -147,6 +147,12 @@ pub fn learner_count(cluster: &Cluster) -> usize {
 /// Whether `id` is a current or a removed member.
 pub fn has_listed(cluster: &Cluster, id: u64) -> bool {
     cluster.member(id).is_some() || cluster.is_removed(id)
+}
+
+/// Whether both lists have the same IDs, roles and peer URLs. Names and client URLs do not come from conf changes.
+pub fn have_same_members(a: &Cluster, b: &Cluster) -> bool {
+    let has_same_urls = |(a, b): (&Member, &Member)| a.peer_urls == b.peer_urls;
+    conf_state(a) == conf_state(b) && a.members().zip(b.members()).all(has_same_urls)
 }
 
 /// The Raft configuration that equals a member list.

@@ -4,6 +4,7 @@ use std::os::unix::fs::MetadataExt as _;
 use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::apply::compat::minor;
+use varve_state::apply::conf_change::have_same_members;
 
 use super::connect::{self, TIMEOUT};
 use super::report::Report;
@@ -64,15 +65,8 @@ pub(super) async fn check(
         return;
     };
     let local = &stored.cluster;
-    if local.member(local.local_id).is_none() {
-        report.warning(
-            "the data directory does not list this member yet, so the peer URLs are taken from \
-             --initial-advertise-peer-urls and --initial-cluster",
-        );
-    }
 
-    let mut others = topology.others.clone();
-    match fetch(&client, &topology.own_urls).await {
+    let live = match fetch(&client, &topology.own_urls).await {
         Ok(live) => {
             if let Err(cause) = belongs(local, &live) {
                 report.error(format!("the process at this member's peer URL {cause}"));
@@ -86,23 +80,29 @@ pub(super) async fn check(
             }
             let own = live.member(local.local_id).cloned();
             releases::check_members(&client, own.as_slice(), report).await;
-            // Before etcd 3.6, the member list in the database can be out of date.
-            others = live
-                .members()
-                .filter(|member| member.id != local.local_id)
-                .cloned()
-                .collect();
+            Some(live)
         }
-        Err(cause) => report.note(format!("this member {cause}")),
-    }
+        Err(cause) => {
+            report.note(format!("this member {cause}"));
+            list_from_peers(&client, &topology.others, local, report).await
+        }
+    };
+    // The data directory can be behind the cluster.
+    let others = live.map_or_else(
+        || topology.others.clone(),
+        |live| {
+            let is_other = |member: &&Member| member.id != local.local_id;
+            live.members().filter(is_other).cloned().collect()
+        },
+    );
     let outcomes = join_all(others.iter().map(|member| probe(&client, member, local))).await;
     for (member, outcome) in others.iter().zip(outcomes) {
         match outcome {
             Ok(version) => report.ok(format!(
-                "member {:?} (etcd {version}) accepts this member's connections",
-                member.name
+                "member {} (etcd {version}) accepts this member's connections",
+                label(member)
             )),
-            Err(cause) => report.error(format!("member {:?} {cause}", member.name)),
+            Err(cause) => report.error(format!("member {} {cause}", label(member))),
         }
     }
     releases::check_members(&client, &others, report).await;
@@ -119,6 +119,39 @@ pub(super) async fn check(
     }
     if is_learner && config.serve_as_learner {
         settings::check(config, &others, report.section("settings")).await;
+    }
+}
+
+/// The member list on which the responding peers agree.
+async fn list_from_peers(
+    client: &PeerClient,
+    peers: &[Member],
+    local: &Cluster,
+    report: &mut Report,
+) -> Option<Cluster> {
+    let responses = join_all(peers.iter().map(|peer| fetch(client, &peer.peer_urls))).await;
+    // `probe` reports the other peers.
+    let mut lists: Vec<_> = responses.into_iter().flatten().collect();
+    lists.retain(|list| belongs(local, list).is_ok());
+    let last = lists.pop()?;
+    if !lists.iter().all(|list| have_same_members(list, &last)) {
+        report.warning("the other members disagree about the member list, so the data directory's list was checked");
+        return None;
+    }
+    if !have_same_members(&last, local) {
+        report.warning(
+            "the other members' list differs from the data directory's; theirs was checked",
+        );
+    }
+    Some(last)
+}
+
+/// The quoted name, or the ID if the member has not published one.
+fn label(member: &Member) -> String {
+    if member.name.is_empty() {
+        format!("{:x}", member.id)
+    } else {
+        format!("{:?}", member.name)
     }
 }
 

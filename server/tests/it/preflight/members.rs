@@ -1,0 +1,156 @@
+//! Which members preflight checks when the database, or the whole data directory, is behind the cluster.
+use varve_testkit::Signal;
+
+use super::{expect, preflight};
+use crate::cluster::group::{Group, etcd_34, varve, wait_for};
+
+const DIFFERS: &str = "list differs from the data directory's";
+
+/// A cluster that accepts conf changes at once, and whose databases stay behind their WALs.
+fn with_deferred_commits(members: usize, flags: &[&str]) -> Group {
+    let mut group = Group::new(vec![varve("3.6"); members]).unwrap();
+    group.flags = vec![
+        "--backend-batch-interval=1h".into(),
+        "--strict-reconfig-check=false".into(),
+    ];
+    group
+        .flags
+        .extend(flags.iter().map(|&flag| flag.to_owned()));
+    group.start_all();
+    group
+}
+
+#[test]
+fn peers_are_read_from_the_wal_if_the_database_is_behind() {
+    let mut group = with_deferred_commits(3, &[]);
+    expect(&mut preflight(&group, 0), 0, "member \"m2\" (etcd 3.6");
+    let change = |group: &mut Group, args: &[&str]| {
+        group.ctl(&[0], args);
+        // The commit index reaches the WAL with the next entry.
+        group.ctl_at_last(&[0], &["put", "key", "value"]);
+        group.wait_healthy(1);
+        group.seats[0].kill();
+    };
+
+    let id = group.id(0, 2);
+    group.seats[2].stop();
+    group.wait_healthy(0);
+    change(&mut group, &["member", "remove", &id]);
+    let report = expect(&mut preflight(&group, 0), 0, "fewer than three voters");
+    assert!(
+        !report.contains("m2") && !report.contains(DIFFERS),
+        "{report}"
+    );
+
+    group.restart(0);
+    let url = group.seats[2].peer_url();
+    change(
+        &mut group,
+        &["member", "add", "m2", "--learner", "--peer-urls", &url],
+    );
+    let report = expect(&mut preflight(&group, 0), 1, &url);
+    assert!(!report.contains(DIFFERS), "{report}");
+}
+
+#[test]
+fn a_new_member_without_a_log_gets_a_warning_about_its_peers() {
+    const WARNING: &str = "does not list this member yet";
+    let mut group = with_deferred_commits(2, &[]);
+    let new = group.add_seat(varve("3.6"));
+    let url = group.seats[new].peer_url();
+    let leader = group.leader();
+    let add = ["member", "add", "m2", "--learner", "--peer-urls", &url];
+    group.ctl(&[1 - leader], &add);
+    // The other voter still responds to the new member, but cannot become the leader and send it the log.
+    group.seats[leader].kill();
+    group.start(new, &[0, 1, new], "existing");
+    let wal = group.seats[new]
+        .data_dir
+        .join("member/wal/0000000000000000-0000000000000000.wal");
+    wait_for("the WAL", || wal.exists().then_some(()));
+    group.seats[new].kill();
+
+    let check = |group: &Group, status, text| {
+        let mut command = preflight(group, new);
+        command.arg("--initial-cluster-state=existing");
+        command.args(["--initial-advertise-peer-urls", &url, "--initial-cluster"]);
+        expect(
+            command.arg(group.initial_cluster(&[0, 1, new])),
+            status,
+            text,
+        )
+    };
+    check(&group, 1, WARNING);
+
+    group.restart(leader);
+    group.start(new, &[0, 1, new], "existing");
+    wait_for("the learner to serve", || {
+        let read = group.try_ctl(&[new], &["get", "key", "--consistency=s"]);
+        read.status.success().then_some(())
+    });
+    let report = check(&group, 0, "Preflight passed");
+    assert!(!report.contains(WARNING), "{report}");
+}
+
+#[test]
+fn a_stopped_member_is_checked_against_its_peers_list() {
+    let mut group = with_deferred_commits(3, &[]);
+    group.seats[0].stop();
+    group.wait_healthy(1);
+    let new = group.add_seat(varve("3.6"));
+    let url = group.seats[new].peer_url();
+    group.ctl(
+        &[1],
+        &["member", "add", "m3", "--learner", "--peer-urls", &url],
+    );
+    group.wait_healthy(2);
+    let id = group.id(1, new);
+    let report = expect(
+        &mut preflight(&group, 0),
+        1,
+        &format!("member {id} is down"),
+    );
+    assert!(report.contains(DIFFERS), "{report}");
+}
+
+#[test]
+fn a_change_that_may_not_be_committed_is_a_warning() {
+    // The leader must still accept the proposal after it loses its quorum.
+    let mut group = with_deferred_commits(2, &["--election-timeout=10000"]);
+    let leader = group.leader();
+    let id = group.id(leader, 1 - leader);
+    let mut remove = group.command(
+        &[leader],
+        &["member", "remove", &id, "--command-timeout=2s"],
+    );
+    group.seats[1 - leader].signal(Signal::STOP);
+    assert!(!remove.output().unwrap().status.success());
+    group.seats[leader].kill();
+    expect(
+        preflight(&group, leader).arg("--offline"),
+        0,
+        "a membership change whose outcome",
+    );
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn etcd_3_4_rows_ahead_of_the_index_do_not_revive_a_rejected_member() {
+    let mut group = Group::new(vec![etcd_34().unwrap(); 2]).unwrap();
+    group.flags = vec!["--strict-reconfig-check=false".into()];
+    group.start_all();
+    let leader = group.leader();
+    let (id, url) = (
+        group.id(leader, 1 - leader),
+        group.seats[1 - leader].peer_url(),
+    );
+    let error = group.ctl_fails(&[leader], &["member", "add", "again", "--peer-urls", &url]);
+    assert!(error.contains("Peer URLs already exists"), "{error}");
+    group.ctl(&[leader], &["member", "remove", &id]);
+    group.seats[leader].stop();
+    let report = expect(&mut preflight(&group, leader), 0, "Preflight passed");
+    assert!(
+        !report.contains(&url) && !report.contains("membership change"),
+        "{report}"
+    );
+}
