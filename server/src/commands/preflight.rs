@@ -16,6 +16,7 @@ mod configuration;
 mod connect;
 mod data;
 mod joining;
+mod members;
 mod peers;
 mod permissions;
 mod releases;
@@ -150,7 +151,13 @@ fn check(run: Run, args: &Args, report: &mut Report) {
         {
             return report.section("join").error(error);
         }
-        let topology = Topology::new(&config, stored.as_ref().map(|found| &found.cluster));
+        let members = match &stored {
+            Some(stored) => {
+                Some(members::determine(&config, stored, offline, report.section("data")).await)
+            }
+            None => None,
+        };
+        let topology = Topology::new(&config, members.as_ref());
         certificates::check(&config, &topology, report.section("certificates")).await;
         if is_joining {
             if let Err(error) =

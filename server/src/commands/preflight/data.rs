@@ -77,17 +77,6 @@ fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartErro
             stored.name, config.name
         ));
     }
-    if found.cluster.member(found.cluster.local_id).is_none() {
-        report.warning(
-            "the data directory does not list this member yet, so the peer URLs are taken from \
-             --initial-advertise-peer-urls and --initial-cluster",
-        );
-    } else if found.has_undecided_change {
-        report.warning(
-            "the WAL has a membership change whose outcome the data directory does not record; \
-             see 'varvectl member list'",
-        );
-    }
     if found.has_alarm {
         report.warning("the cluster has an active alarm; see 'varvectl alarm list'");
     }

@@ -4,7 +4,6 @@ use std::os::unix::fs::MetadataExt as _;
 use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::apply::compat::minor;
-use varve_state::apply::conf_change::have_same_members;
 
 use super::connect::{self, TIMEOUT};
 use super::report::Report;
@@ -18,6 +17,7 @@ use crate::start::dry_run::DryRun;
 pub(super) struct Topology {
     pub(super) own_urls: Vec<String>,
     pub(super) others: Vec<Member>,
+    is_learner: bool,
 }
 
 impl Topology {
@@ -32,6 +32,7 @@ impl Topology {
                     .filter(|member| member.id != own.id)
                     .cloned()
                     .collect(),
+                is_learner: own.is_learner,
             };
         }
         let others = config
@@ -50,6 +51,7 @@ impl Topology {
                 .map(ToString::to_string)
                 .collect(),
             others: others.collect(),
+            is_learner: false,
         }
     }
 }
@@ -66,7 +68,7 @@ pub(super) async fn check(
     };
     let local = &stored.cluster;
 
-    let live = match fetch(&client, &topology.own_urls).await {
+    match fetch(&client, &topology.own_urls).await {
         Ok(live) => {
             if let Err(cause) = belongs(local, &live) {
                 report.error(format!("the process at this member's peer URL {cause}"));
@@ -80,21 +82,10 @@ pub(super) async fn check(
             }
             let own = live.member(local.local_id).cloned();
             releases::check_members(&client, own.as_slice(), report).await;
-            Some(live)
         }
-        Err(cause) => {
-            report.note(format!("this member {cause}"));
-            list_from_peers(&client, &topology.others, local, report).await
-        }
-    };
-    // The data directory can be behind the cluster.
-    let others = live.map_or_else(
-        || topology.others.clone(),
-        |live| {
-            let is_other = |member: &&Member| member.id != local.local_id;
-            live.members().filter(is_other).cloned().collect()
-        },
-    );
+        Err(cause) => report.note(format!("this member {cause}")),
+    }
+    let others = &topology.others;
     let outcomes = join_all(others.iter().map(|member| probe(&client, member, local))).await;
     for (member, outcome) in others.iter().zip(outcomes) {
         match outcome {
@@ -105,10 +96,8 @@ pub(super) async fn check(
             Err(cause) => report.error(format!("member {} {cause}", label(member))),
         }
     }
-    releases::check_members(&client, &others, report).await;
-    let is_learner = local
-        .member(local.local_id)
-        .is_some_and(|own| own.is_learner);
+    releases::check_members(&client, others, report).await;
+    let is_learner = topology.is_learner;
     if config.serve_as_learner && !is_learner {
         report.warning("--serve-as-learner has no effect, because the data directory belongs to a voter; a trial needs an empty one");
     }
@@ -118,32 +107,8 @@ pub(super) async fn check(
         );
     }
     if is_learner && config.serve_as_learner {
-        settings::check(config, &others, report.section("settings")).await;
+        settings::check(config, others, report.section("settings")).await;
     }
-}
-
-/// The member list on which the responding peers agree.
-async fn list_from_peers(
-    client: &PeerClient,
-    peers: &[Member],
-    local: &Cluster,
-    report: &mut Report,
-) -> Option<Cluster> {
-    let responses = join_all(peers.iter().map(|peer| fetch(client, &peer.peer_urls))).await;
-    // `probe` reports the other peers.
-    let mut lists: Vec<_> = responses.into_iter().flatten().collect();
-    lists.retain(|list| belongs(local, list).is_ok());
-    let last = lists.pop()?;
-    if !lists.iter().all(|list| have_same_members(list, &last)) {
-        report.warning("the other members disagree about the member list, so the data directory's list was checked");
-        return None;
-    }
-    if !have_same_members(&last, local) {
-        report.warning(
-            "the other members' list differs from the data directory's; theirs was checked",
-        );
-    }
-    Some(last)
 }
 
 /// The quoted name, or the ID if the member has not published one.
@@ -185,7 +150,7 @@ pub(super) async fn fetch(client: &PeerClient, urls: &[String]) -> Result<Cluste
     ))
 }
 
-fn belongs(local: &Cluster, live: &Cluster) -> Result<(), String> {
+pub(super) fn belongs(local: &Cluster, live: &Cluster) -> Result<(), String> {
     if live.cluster_id != local.cluster_id {
         return Err(format!(
             "belongs to cluster {:x}, but the data directory to {:x}",

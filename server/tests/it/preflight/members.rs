@@ -1,10 +1,8 @@
 //! Which members preflight checks when the database, or the whole data directory, is behind the cluster.
-use varve_testkit::Signal;
+use varve_testkit::{Process, Signal};
 
 use super::{expect, preflight};
 use crate::cluster::group::{Group, etcd_34, varve, wait_for};
-
-const DIFFERS: &str = "list differs from the data directory's";
 
 /// A cluster that accepts conf changes at once, and whose databases stay behind their WALs.
 fn with_deferred_commits(members: usize, flags: &[&str]) -> Group {
@@ -28,34 +26,30 @@ fn peers_are_read_from_the_wal_if_the_database_is_behind() {
         group.ctl(&[0], args);
         // The commit index reaches the WAL with the next entry.
         group.ctl_at_last(&[0], &["put", "key", "value"]);
-        group.wait_healthy(1);
-        group.seats[0].kill();
+        for seat in [0, 1] {
+            group.seats[seat].kill();
+        }
+        expect(&mut preflight(group, 0), 1, "member \"m1\" is down")
     };
 
-    let id = group.id(0, 2);
+    let (id, url) = (group.id(0, 2), group.seats[2].peer_url());
     group.seats[2].stop();
     group.wait_healthy(0);
-    change(&mut group, &["member", "remove", &id]);
-    let report = expect(&mut preflight(&group, 0), 0, "fewer than three voters");
-    assert!(
-        !report.contains("m2") && !report.contains(DIFFERS),
-        "{report}"
-    );
+    let report = change(&mut group, &["member", "remove", &id]);
+    assert!(!report.contains(&url), "{report}");
 
+    group.start(1, &[1], "existing");
     group.restart(0);
-    let url = group.seats[2].peer_url();
-    change(
-        &mut group,
-        &["member", "add", "m2", "--learner", "--peer-urls", &url],
-    );
-    let report = expect(&mut preflight(&group, 0), 1, &url);
-    assert!(!report.contains(DIFFERS), "{report}");
+    let add = ["member", "add", "m2", "--learner", "--peer-urls", &url];
+    let report = change(&mut group, &add);
+    assert!(report.contains(&url), "{report}");
 }
 
 #[test]
 fn a_new_member_without_a_log_gets_a_warning_about_its_peers() {
     const WARNING: &str = "does not list this member yet";
-    let mut group = with_deferred_commits(2, &[]);
+    // The leader must not change before it is killed.
+    let mut group = with_deferred_commits(2, &["--election-timeout=5000"]);
     let new = group.add_seat(varve("3.6"));
     let url = group.seats[new].peer_url();
     let leader = group.leader();
@@ -105,32 +99,37 @@ fn a_stopped_member_is_checked_against_its_peers_list() {
     );
     group.wait_healthy(2);
     let id = group.id(1, new);
-    let report = expect(
+    expect(
         &mut preflight(&group, 0),
         1,
         &format!("member {id} is down"),
     );
-    assert!(report.contains(DIFFERS), "{report}");
+
+    // The list also supplies the member's own URL.
+    let own = group.id(1, 0);
+    group.ctl(&[1], &["member", "remove", &id]);
+    group.ctl(&[1], &["member", "update", &own, "--peer-urls", &url]);
+    group.wait_healthy(2);
+    let down =
+        format!("this member is down or rejected the connection: failed to connect to {url}");
+    expect(&mut preflight(&group, 0), 0, &down);
 }
 
 #[test]
 fn a_change_that_may_not_be_committed_is_a_warning() {
     // The leader must still accept the proposal after it loses its quorum.
-    let mut group = with_deferred_commits(2, &["--election-timeout=10000"]);
+    let group = with_deferred_commits(2, &["--election-timeout=10000"]);
     let leader = group.leader();
     let id = group.id(leader, 1 - leader);
-    let mut remove = group.command(
-        &[leader],
-        &["member", "remove", &id, "--command-timeout=2s"],
-    );
+    let mut remove = group.command(&[leader], &["member", "remove", &id]);
     group.seats[1 - leader].signal(Signal::STOP);
-    assert!(!remove.output().unwrap().status.success());
-    group.seats[leader].kill();
-    expect(
-        preflight(&group, leader).arg("--offline"),
-        0,
-        "a membership change whose outcome",
-    );
+    let _client = Process::spawn(&mut remove, group.dir.path().join("remove.log")).unwrap();
+    wait_for("the change to reach the WAL", || {
+        let report = expect(preflight(&group, leader).arg("--offline"), 0, "");
+        report
+            .contains("a membership change whose outcome")
+            .then_some(())
+    });
 }
 
 #[test]
