@@ -252,6 +252,8 @@ fn certificates_and_peers_are_checked_against_the_live_cluster() {
         "--backend=btree".to_owned(),
     ]);
     group.start_all();
+    // m0 then has every member's name.
+    group.wait_healthy(0);
     expect(&mut preflight(&group, 0), 0, "member \"m2\" (etcd 3.6");
     let other_ca = Authority::new(&group.dir.path().join("other"));
     for (flags, cause) in [

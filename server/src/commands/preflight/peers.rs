@@ -68,7 +68,9 @@ pub(super) async fn check(
     };
     let local = &stored.cluster;
 
-    match fetch(&client, &topology.own_urls).await {
+    // After `member update`, a member listens on its old URL until it restarts.
+    let own_urls = Topology::new(config, Some(local)).own_urls;
+    match fetch(&client, &own_urls).await {
         Ok(live) => {
             if let Err(cause) = belongs(local, &live) {
                 report.error(format!("the process at this member's peer URL {cause}"));

@@ -15,6 +15,8 @@ fn with_deferred_commits(members: usize, flags: &[&str]) -> Group {
         .flags
         .extend(flags.iter().map(|&flag| flag.to_owned()));
     group.start_all();
+    // m0 then has every member's name.
+    group.wait_healthy(0);
     group
 }
 
@@ -87,32 +89,33 @@ fn a_new_member_without_a_log_gets_a_warning_about_its_peers() {
 }
 
 #[test]
-fn a_stopped_member_is_checked_against_its_peers_list() {
-    let mut group = with_deferred_commits(3, &[]);
+fn peers_add_members_to_a_stopped_members_list_but_remove_none() {
+    const WARNING: &str = "member list differs from the data directory's";
+    let mut group = with_deferred_commits(4, &[]);
     group.seats[0].stop();
-    group.wait_healthy(1);
+    let report = expect(&mut preflight(&group, 0), 0, "Preflight passed");
+    assert!(!report.contains(WARNING), "{report}");
+
     let new = group.add_seat(varve("3.6"));
     let url = group.seats[new].peer_url();
+    group.wait_healthy(1);
     group.ctl(
         &[1],
-        &["member", "add", "m3", "--learner", "--peer-urls", &url],
+        &["member", "add", "m4", "--learner", "--peer-urls", &url],
     );
-    group.wait_healthy(2);
-    let id = group.id(1, new);
-    expect(
-        &mut preflight(&group, 0),
-        1,
-        &format!("member {id} is down"),
-    );
+    let added = group.id(1, new);
+    let leader = group.leader();
+    let removed = if leader == 3 { 2 } else { 3 };
+    group.ctl(&[leader], &["member", "remove", &group.id(leader, removed)]);
+    group.seats[removed].kill();
 
-    // The list also supplies the member's own URL.
-    let own = group.id(1, 0);
-    group.ctl(&[1], &["member", "remove", &id]);
-    group.ctl(&[1], &["member", "update", &own, "--peer-urls", &url]);
-    group.wait_healthy(2);
-    let down =
-        format!("this member is down or rejected the connection: failed to connect to {url}");
-    expect(&mut preflight(&group, 0), 0, &down);
+    let report = expect(&mut preflight(&group, 0), 1, WARNING);
+    for member in [added, format!("\"m{removed}\"")] {
+        assert!(
+            report.contains(&format!("member {member} is down")),
+            "{report}"
+        );
+    }
 }
 
 #[test]
