@@ -55,6 +55,11 @@ pub(super) async fn determine(
         for member in list.members() {
             if !has_listed(&union, member.id) {
                 union.restore_member(member.clone());
+            } else if union
+                .member(member.id)
+                .is_some_and(|m| m.client_urls.is_empty())
+            {
+                union.set_attributes(member.id, member.attributes());
             }
         }
     }

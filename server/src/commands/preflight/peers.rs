@@ -17,7 +17,6 @@ use crate::start::dry_run::DryRun;
 pub(super) struct Topology {
     pub(super) own_urls: Vec<String>,
     pub(super) others: Vec<Member>,
-    is_learner: bool,
 }
 
 impl Topology {
@@ -32,7 +31,6 @@ impl Topology {
                     .filter(|member| member.id != own.id)
                     .cloned()
                     .collect(),
-                is_learner: own.is_learner,
             };
         }
         let others = config
@@ -51,7 +49,6 @@ impl Topology {
                 .map(ToString::to_string)
                 .collect(),
             others: others.collect(),
-            is_learner: false,
         }
     }
 }
@@ -68,7 +65,7 @@ pub(super) async fn check(
     };
     let local = &stored.cluster;
 
-    // After `member update`, a member listens on its old URL until it restarts.
+    // The URLs at which `members::determine` looked for the running member.
     let own_urls = Topology::new(config, Some(local)).own_urls;
     match fetch(&client, &own_urls).await {
         Ok(live) => {
@@ -99,7 +96,9 @@ pub(super) async fn check(
         }
     }
     releases::check_members(&client, others, report).await;
-    let is_learner = topology.is_learner;
+    let is_learner = local
+        .member(local.local_id)
+        .is_some_and(|own| own.is_learner);
     if config.serve_as_learner && !is_learner {
         report.warning("--serve-as-learner has no effect, because the data directory belongs to a voter; a trial needs an empty one");
     }

@@ -2,7 +2,7 @@
 use varve_testkit::{Process, Signal};
 
 use super::{expect, preflight};
-use crate::cluster::group::{Group, etcd_34, varve, wait_for};
+use crate::cluster::group::{Group, etcd, etcd_34, varve, wait_for};
 
 /// A cluster that accepts conf changes at once, and whose databases stay behind their WALs.
 fn with_deferred_commits(members: usize, flags: &[&str]) -> Group {
@@ -155,4 +155,35 @@ fn etcd_3_4_rows_ahead_of_the_index_do_not_revive_a_rejected_member() {
         !report.contains(&url) && !report.contains("membership change"),
         "{report}"
     );
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn an_updated_learner_of_etcd_3_5_is_compared_with_the_voters() {
+    let mut group = Group::new(vec![etcd().unwrap()]).unwrap();
+    group.start_all();
+    let new = group.add_seat(etcd().unwrap());
+    let url = group.seats[new].peer_url();
+    group.ctl_at_last(
+        &[0],
+        &["member", "add", "m1", "--learner", "--peer-urls", &url],
+    );
+    group.start(new, &[0, new], "existing");
+    group.ctl(
+        &[0],
+        &["member", "update", &group.id(0, new), "--peer-urls", &url],
+    );
+    group.ctl(&[0], &["put", "key", "value"]);
+    wait_for("the learner to catch up", || {
+        let read = group.try_ctl(&[new], &["get", "key", "--consistency=s"]);
+        (read.stdout == b"key\nvalue\n").then_some(())
+    });
+    let check = |group: &Group| {
+        let flags = ["--serve-as-learner", "--quota-backend-bytes=100000"];
+        let report = expect(preflight(group, new).args(flags), 1, "is 100000 here");
+        assert!(!report.contains("without TLS"), "{report}");
+    };
+    check(&group);
+    group.seats[new].stop();
+    check(&group);
 }
