@@ -103,12 +103,16 @@ fn check_encryption(config: &Config, voters: &[&Member], report: &mut Report) {
         .listen_client_urls
         .iter()
         .chain(&config.listen_client_http_urls);
-    let is_tls = |urls: &[String]| urls.iter().all(|url| url.starts_with("https://"));
-    let clients = clients.filter(|_| voters.iter().all(|voter| is_tls(&voter.client_urls)));
+    // No known URL is no evidence of TLS.
+    let voters_use_tls = |urls_of: fn(&Member) -> &[String]| {
+        let mut urls = voters.iter().flat_map(|voter| urls_of(voter)).peekable();
+        urls.peek().is_some() && urls.all(|url| url.starts_with("https://"))
+    };
+    let clients = clients.filter(|_| voters_use_tls(|voter| &voter.client_urls));
     let peers = config
         .listen_peer_urls
         .iter()
-        .filter(|_| voters.iter().all(|voter| is_tls(&voter.peer_urls)));
+        .filter(|_| voters_use_tls(|voter| &voter.peer_urls));
     let is_plaintext = |url: &&Url| !url.is_secure() && !is_unix(url);
     for url in clients.chain(peers).filter(is_plaintext) {
         report.error(format!(

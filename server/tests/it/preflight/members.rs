@@ -186,4 +186,9 @@ fn an_updated_learner_of_etcd_3_5_is_compared_with_the_voters() {
     check(&group);
     group.seats[new].stop();
     check(&group);
+
+    group.seats[0].stop();
+    let mut command = preflight(&group, new);
+    let report = expect(command.arg("--serve-as-learner"), 1, "is down");
+    assert!(!report.contains("without TLS"), "{report}");
 }
