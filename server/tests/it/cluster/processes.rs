@@ -1,10 +1,10 @@
 //! Members that are killed, stand still, lose their disk's space, leave and come back, under traffic.
 
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use rustix::process::Signal;
+use tempfile::TempDir;
 use varve_sim::Rng;
 
 use super::bootstrap::three;
@@ -12,6 +12,7 @@ use super::changes::add;
 use super::group::{Group, varve};
 use super::long;
 use super::traffic::{Plan, Traffic};
+use crate::harness::scratch;
 
 /// Judges the clients, and that the members agree.
 pub(crate) fn finish(group: &Group, traffic: Traffic) {
@@ -135,19 +136,19 @@ fn a_member_is_removed_and_added_again_under_load() {
     finish(&group, traffic);
 }
 
-/// A file system in memory with little space. It ends with this.
-pub(super) struct SmallDisk(pub(super) PathBuf);
+/// A small tmpfs. It owns its mount point, because a directory that contains a mount cannot be removed.
+pub(super) struct SmallDisk(pub(super) TempDir);
 
 impl SmallDisk {
     /// Mounts one; an error says why that cannot be.
-    pub(super) fn mount(at: &Path, megabytes: u32) -> Result<Self, String> {
+    pub(super) fn mount(megabytes: u32) -> Result<Self, String> {
         if !rustix::process::geteuid().is_root() {
             return Err("only root can mount a small file system".to_owned());
         }
-        std::fs::create_dir_all(at).unwrap();
+        let at = scratch();
         let output = Command::new("mount")
             .args(["-t", "tmpfs", "-o", &format!("size={megabytes}m"), "tmpfs"])
-            .arg(at)
+            .arg(at.path())
             .output()
             .map_err(|error| format!("mount: {error}"))?;
         if !output.status.success() {
@@ -156,16 +157,16 @@ impl SmallDisk {
                 String::from_utf8_lossy(&output.stderr)
             ));
         }
-        Ok(Self(at.to_owned()))
+        Ok(Self(at))
     }
 
     /// Takes all space but about so many bytes.
     pub(super) fn fill(&self, leave: u64) {
         const PIECE: u64 = 256 << 10;
-        let ballast = std::fs::File::create(self.0.join("ballast")).unwrap();
+        let ballast = std::fs::File::create(self.0.path().join("ballast")).unwrap();
         let mut taken = 0;
         loop {
-            let stat = rustix::fs::statvfs(&self.0).unwrap();
+            let stat = rustix::fs::statvfs(self.0.path()).unwrap();
             if stat.f_bavail * stat.f_frsize < leave + PIECE {
                 return;
             }
@@ -180,14 +181,14 @@ impl SmallDisk {
     }
 
     fn free(&self) {
-        std::fs::remove_file(self.0.join("ballast")).unwrap();
+        std::fs::remove_file(self.0.path().join("ballast")).unwrap();
     }
 }
 
 impl Drop for SmallDisk {
     fn drop(&mut self) {
         // Members on it may end just now.
-        drop(Command::new("umount").arg("-l").arg(&self.0).status());
+        drop(Command::new("umount").arg("-l").arg(self.0.path()).status());
     }
 }
 
@@ -197,9 +198,9 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
     let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     // Segments of the log are 64 MiB each; the database grows.
     let megabytes = if long() { 2000 } else { 600 };
-    let disk = SmallDisk::mount(&group.dir.path().join("small"), megabytes).unwrap();
+    let disk = SmallDisk::mount(megabytes).unwrap();
     let seat = 1;
-    group.seats[seat].data_dir = disk.0.join("data");
+    group.seats[seat].data_dir = disk.0.path().join("data");
     group.start_all();
     let plan = Plan {
         value_bytes: 20_000,

@@ -77,8 +77,8 @@ fn a_member_without_a_leader_stops() {
 #[ignore = "needs root, to mount a tmpfs"]
 fn a_member_whose_disk_is_full_stops_when_it_is_told_to() {
     let mut group = Group::new(vec![varve("3.6")]).unwrap();
-    let disk = SmallDisk::mount(&group.dir.path().join("small"), 300).unwrap();
-    group.seats[0].data_dir = disk.0.join("data");
+    let disk = SmallDisk::mount(300).unwrap();
+    group.seats[0].data_dir = disk.0.path().join("data");
     group.start_all();
     disk.fill(0);
     // The log has its space already; the database finds none when it commits, at the latest with the stop.
