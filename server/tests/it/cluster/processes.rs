@@ -137,6 +137,7 @@ fn a_member_is_removed_and_added_again_under_load() {
 }
 
 /// A small tmpfs. It owns its mount point, because a directory that contains a mount cannot be removed.
+/// Declare it before the group, which prints the member's log from it if the test fails.
 pub(super) struct SmallDisk(pub(super) TempDir);
 
 impl SmallDisk {
@@ -195,10 +196,10 @@ impl Drop for SmallDisk {
 #[test]
 #[ignore = "needs root, to mount a tmpfs"]
 fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
-    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     // Segments of the log are 64 MiB each; the database grows.
     let megabytes = if long() { 2000 } else { 600 };
     let disk = SmallDisk::mount(megabytes).unwrap();
+    let mut group = Group::new(vec![varve("3.6"), varve("3.6"), varve("3.6")]).unwrap();
     let seat = 1;
     group.seats[seat].data_dir = disk.0.path().join("data");
     group.start_all();
@@ -231,5 +232,4 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
         group.restart(seat);
     }
     finish(&group, traffic);
-    drop(group);
 }

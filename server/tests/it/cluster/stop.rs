@@ -76,8 +76,8 @@ fn a_member_without_a_leader_stops() {
 #[test]
 #[ignore = "needs root, to mount a tmpfs"]
 fn a_member_whose_disk_is_full_stops_when_it_is_told_to() {
-    let mut group = Group::new(vec![varve("3.6")]).unwrap();
     let disk = SmallDisk::mount(300).unwrap();
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
     group.seats[0].data_dir = disk.0.path().join("data");
     group.start_all();
     disk.fill(0);
@@ -90,5 +90,4 @@ fn a_member_whose_disk_is_full_stops_when_it_is_told_to() {
             .output()
             .contains("graceful shutdown timed out")
     );
-    drop(group);
 }
