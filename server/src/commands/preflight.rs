@@ -167,6 +167,9 @@ fn check(run: Run, args: &Args, report: &mut Report) {
             }
         } else if offline {
             report.section("peers").note("not checked (--offline)");
+            if config.serve_as_learner {
+                report.section("settings").note("not checked (--offline)");
+            }
         } else if is_member {
             peers::check(&config, &topology, stored.as_ref(), report.section("peers")).await;
         }

@@ -7,13 +7,14 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use varve_raftnode::membership::Member;
 
-use super::configuration::is_unix;
 use super::report::Report;
-use crate::config::{Config, Url};
+use super::{connect, peers};
+use crate::config::{Config, Scheme, Url};
 use observed::{Observed, Value};
 
 pub(super) async fn check(config: &Config, others: &[Member], report: &mut Report) {
-    let voters: Vec<_> = others.iter().filter(|member| !member.is_learner).collect();
+    let voters = others.iter().filter(|member| !member.is_learner);
+    let voters = join_all(voters.map(|voter| with_current_client_urls(config, voter))).await;
     let observed = join_all(voters.iter().map(|voter| Observed::fetch(config, voter))).await;
     let mut readable = Vec::new();
     for (voter, observed) in voters.iter().zip(observed) {
@@ -38,6 +39,19 @@ pub(super) async fn check(config: &Config, others: &[Member], report: &mut Repor
     if !config.serve_as_learner {
         report.warning("without --serve-as-learner, this member can cause NOSPACE and CORRUPT alarms, and compares no hashes with etcd");
     }
+}
+
+/// A member publishes its client URLs at every start, so any other member's copy of them can be out of date.
+async fn with_current_client_urls(config: &Config, voter: &Member) -> Member {
+    let mut voter = voter.clone();
+    if let Some(client) = connect::as_peer(config)
+        && let Ok(list) = peers::fetch(&client, &voter.peer_urls).await
+        && let Some(own) = list.member(voter.id)
+        && !own.client_urls.is_empty()
+    {
+        voter.client_urls.clone_from(&own.client_urls);
+    }
+    voter
 }
 
 fn compare(config: &Config, voters: &[(String, Observed)], report: &mut Report) {
@@ -98,25 +112,29 @@ fn compare(config: &Config, voters: &[(String, Observed)], report: &mut Report) 
 }
 
 /// This member has all of the cluster's data, so it must not be the only one that is reachable without TLS.
-fn check_encryption(config: &Config, voters: &[&Member], report: &mut Report) {
-    let clients = config
-        .listen_client_urls
-        .iter()
-        .chain(&config.listen_client_http_urls);
-    // No known URL is no evidence of TLS.
-    let voters_use_tls = |urls_of: fn(&Member) -> &[String]| {
-        let mut urls = voters.iter().flat_map(|voter| urls_of(voter)).peekable();
-        urls.peek().is_some() && urls.all(|url| url.starts_with("https://"))
+fn check_encryption(config: &Config, voters: &[Member], report: &mut Report) {
+    let mut check = |own: &[Url], urls_of: fn(&Member) -> &[String]| {
+        let theirs: Vec<_> = voters
+            .iter()
+            .flat_map(urls_of)
+            .filter_map(|url| Some(Url::parse(url).ok()?.scheme()))
+            .collect();
+        if theirs.contains(&Scheme::Http) {
+            return;
+        }
+        for url in own.iter().filter(|url| url.scheme() == Scheme::Http) {
+            if theirs.contains(&Scheme::Https) {
+                report.error(format!(
+                    "{url} would give access to the cluster without TLS, which the voters use"
+                ));
+            } else {
+                report.warning(format!(
+                    "could not verify that the voters allow plaintext over TCP, as {url} does"
+                ));
+            }
+        }
     };
-    let clients = clients.filter(|_| voters_use_tls(|voter| &voter.client_urls));
-    let peers = config
-        .listen_peer_urls
-        .iter()
-        .filter(|_| voters_use_tls(|voter| &voter.peer_urls));
-    let is_plaintext = |url: &&Url| !url.is_secure() && !is_unix(url);
-    for url in clients.chain(peers).filter(is_plaintext) {
-        report.error(format!(
-            "{url} would give access to the cluster without TLS, which the voters use"
-        ));
-    }
+    check(&config.listen_client_urls, |voter| &voter.client_urls);
+    check(&config.listen_client_http_urls, |voter| &voter.client_urls);
+    check(&config.listen_peer_urls, |voter| &voter.peer_urls);
 }

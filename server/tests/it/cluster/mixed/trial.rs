@@ -202,6 +202,52 @@ fn a_full_learner_raises_no_alarm_and_compacts_nothing() {
 }
 
 #[test]
+fn preflight_compares_tls_with_the_voters_tcp_urls() {
+    const UNKNOWN: &str = "could not verify that the voters allow plaintext";
+    let mut group = pair(varve("3.6"), &[]);
+    secure(&mut group);
+    group.seats[LEARNER].secures_clients = false;
+    let https = group.seats[0].client_url();
+    let socket = format!("unix://{}", group.dir.path().join("sock").display());
+    group.seats[0].flags = vec![format!("--advertise-client-urls={https},{socket}")];
+    start_voter(&mut group);
+    expect(&mut check_join(&group), 1, "without TLS");
+
+    group.seats[0].stop();
+    group.seats[0].flags = vec![format!("--advertise-client-urls={socket}")];
+    group.restart(0);
+    expect(&mut check_join(&group), 0, UNKNOWN);
+}
+
+#[test]
+fn preflight_of_a_stopped_learner_uses_the_voters_current_client_urls() {
+    let mut group = pair(varve("3.6"), &[]);
+    secure(&mut group);
+    group.seats[LEARNER].secures_clients = false;
+    start_voter(&mut group);
+    add(&mut group, &[0], true, LEARNER);
+    wait_gauge(&group, "etcd_server_is_learner", 1.0);
+    group.seats[LEARNER].stop();
+    expect(&mut preflight(&group, LEARNER), 1, "without TLS");
+    let offline = expect(preflight(&group, LEARNER).arg("--offline"), 0, "settings");
+    assert_eq!(offline.matches("not checked (--offline)").count(), 2);
+
+    let switch_tls = |group: &mut Group, is_on| {
+        group.seats[0].stop();
+        group.seats[0].secures_clients = is_on;
+        group.restart(0);
+    };
+    switch_tls(&mut group, false);
+    expect(&mut preflight(&group, LEARNER), 0, "Preflight passed");
+
+    // The learner's directory now records the plaintext URL.
+    group.restart(LEARNER);
+    group.seats[LEARNER].stop();
+    switch_tls(&mut group, true);
+    expect(&mut preflight(&group, LEARNER), 1, "without TLS");
+}
+
+#[test]
 fn preflight_rejects_harmful_settings_before_and_after_the_addition() {
     let mut group = pair(varve("3.6"), &["--max-txn-ops", "200"]);
     secure(&mut group);
