@@ -2,9 +2,11 @@
 use std::time::Duration;
 
 use varve_raftnode::PeerTimings;
+use varve_raftnode::membership::Cluster;
 use varve_tls::TlsFiles;
 
 use crate::config::Config;
+use crate::member::remote::parse_cluster;
 use crate::peers::client::PeerClient;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(5);
@@ -15,6 +17,22 @@ pub(super) fn as_peer(config: &Config) -> Option<PeerClient> {
 
 pub(super) fn as_client(config: &Config) -> Option<PeerClient> {
     with_files(config, config.client_tls.as_ref(), config.auto_tls)
+}
+
+/// The member list from the first of these peer URLs that responds.
+pub(super) async fn fetch(client: &PeerClient, urls: &[String]) -> Result<Cluster, String> {
+    let mut errors = Vec::new();
+    for url in urls {
+        let response = client.get(url, "/members", TIMEOUT).await;
+        match response.and_then(|response| parse_cluster(url, &response)) {
+            Ok(cluster) => return Ok(cluster),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    Err(format!(
+        "is down or rejected the connection: {}",
+        errors.join("; ")
+    ))
 }
 
 fn with_files(config: &Config, files: Option<&TlsFiles>, is_auto: bool) -> Option<PeerClient> {

@@ -10,7 +10,7 @@ use varve_state::directory::refusal::{Evidence, decide};
 
 use super::configuration::{is_unix, listen_urls};
 use super::connect::{self, TIMEOUT};
-use super::peers::{Topology, fetch};
+use super::peers::Topology;
 use super::report::{Level, Report};
 use super::settings;
 use crate::config::{CompatVersion, Config};
@@ -117,7 +117,7 @@ async fn running_cluster(
         topology
             .others
             .iter()
-            .map(|member| fetch(client, &member.peer_urls)),
+            .map(|member| connect::fetch(client, &member.peer_urls)),
     )
     .await;
     let mut clusters = Vec::new();

@@ -5,8 +5,8 @@ use futures_util::future::join_all;
 use varve_raftnode::membership::Cluster;
 use varve_state::apply::conf_change::has_listed;
 
-use super::connect;
-use super::peers::{Topology, belongs, fetch};
+use super::connect::{self, fetch};
+use super::peers::{Topology, belongs};
 use super::report::Report;
 use crate::config::Config;
 use crate::start::dry_run::DryRun;

@@ -5,11 +5,11 @@ use futures_util::future::join_all;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_state::apply::compat::minor;
 
-use super::connect::{self, TIMEOUT};
+use super::connect::{self, TIMEOUT, fetch};
 use super::report::Report;
 use super::{releases, settings};
 use crate::config::{Config, EngineKind};
-use crate::member::remote::{fetch_versions, parse_cluster};
+use crate::member::remote::fetch_versions;
 use crate::peers::client::PeerClient;
 use crate::start::dry_run::DryRun;
 
@@ -134,21 +134,6 @@ async fn probe(client: &PeerClient, member: &Member, local: &Cluster) -> Result<
         ));
     }
     Ok(version)
-}
-
-pub(super) async fn fetch(client: &PeerClient, urls: &[String]) -> Result<Cluster, String> {
-    let mut errors = Vec::new();
-    for url in urls {
-        let response = client.get(url, "/members", TIMEOUT).await;
-        match response.and_then(|response| parse_cluster(url, &response)) {
-            Ok(cluster) => return Ok(cluster),
-            Err(error) => errors.push(error.to_string()),
-        }
-    }
-    Err(format!(
-        "is down or rejected the connection: {}",
-        errors.join("; ")
-    ))
 }
 
 pub(super) fn belongs(local: &Cluster, live: &Cluster) -> Result<(), String> {

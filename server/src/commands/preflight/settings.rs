@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use futures_util::future::join_all;
 use varve_raftnode::membership::Member;
 
+use super::connect;
 use super::report::Report;
-use super::{connect, peers};
 use crate::config::{Config, Scheme, Url};
 use observed::{Observed, Value};
 
@@ -45,7 +45,7 @@ pub(super) async fn check(config: &Config, others: &[Member], report: &mut Repor
 async fn with_current_client_urls(config: &Config, voter: &Member) -> Member {
     let mut voter = voter.clone();
     if let Some(client) = connect::as_peer(config)
-        && let Ok(list) = peers::fetch(&client, &voter.peer_urls).await
+        && let Ok(list) = connect::fetch(&client, &voter.peer_urls).await
         && let Some(own) = list.member(voter.id)
         && !own.client_urls.is_empty()
     {
@@ -114,16 +114,16 @@ fn compare(config: &Config, voters: &[(String, Observed)], report: &mut Report) 
 /// This member has all of the cluster's data, so it must not be the only one that is reachable without TLS.
 fn check_encryption(config: &Config, voters: &[Member], report: &mut Report) {
     let mut check = |own: &[Url], urls_of: fn(&Member) -> &[String]| {
-        let theirs: Vec<_> = voters
-            .iter()
-            .flat_map(urls_of)
-            .filter_map(|url| Some(Url::parse(url).ok()?.scheme()))
-            .collect();
-        if theirs.contains(&Scheme::Http) {
+        // etcd publishes some URLs that `Url::parse` rejects.
+        let voters_use = |prefix: &str| {
+            let mut urls = voters.iter().flat_map(urls_of);
+            urls.any(|url| url.to_ascii_lowercase().starts_with(prefix))
+        };
+        if voters_use("http://") {
             return;
         }
         for url in own.iter().filter(|url| url.scheme() == Scheme::Http) {
-            if theirs.contains(&Scheme::Https) {
+            if voters_use("https://") {
                 report.error(format!(
                     "{url} would give access to the cluster without TLS, which the voters use"
                 ));

@@ -220,6 +220,18 @@ fn preflight_compares_tls_with_the_voters_tcp_urls() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
+fn preflight_finds_tls_in_a_url_that_only_etcd_accepts() {
+    let mut group = pair(etcd_36().unwrap(), &[]);
+    secure(&mut group);
+    group.seats[LEARNER].secures_clients = false;
+    let https = group.seats[0].client_url();
+    group.seats[0].flags = vec![format!("--advertise-client-urls={https}?x")];
+    start_voter(&mut group);
+    expect(&mut check_join(&group), 1, "without TLS");
+}
+
+#[test]
 fn preflight_of_a_stopped_learner_uses_the_voters_current_client_urls() {
     let mut group = pair(varve("3.6"), &[]);
     secure(&mut group);
