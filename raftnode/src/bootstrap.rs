@@ -13,7 +13,8 @@ use varve_proto::walpb;
 use varve_raft::Storage as _;
 use varve_snap::Snapshotter;
 use varve_vfs::DynFs;
-use varve_wal::{Appender, Reader, Replay, Wal, WalOptions};
+use varve_wal::outline::{End, Outline, Tail};
+use varve_wal::{Appender, Wal, WalOptions};
 
 use crate::error::{Error, Result};
 use crate::log_store::LogStore;
@@ -38,6 +39,9 @@ pub struct Bootstrapped {
     pub conf_state: ConfState,
     /// If set, `conf_state` is the configuration at this later index.
     configured_at: Option<u64>,
+    /// The incomplete write that opening the WAL discarded.
+    #[doc(hidden)]
+    pub torn_tail: Option<Tail>,
     pub(crate) log: LogStore,
     pub(crate) hard_state: HardState,
     pub(crate) appender: Appender,
@@ -106,7 +110,7 @@ impl Bootstrapped {
         data: Bytes,
     ) -> Result<()> {
         let metadata = SnapshotMetadata {
-            conf_state: conf_state.clone(),
+            conf_state,
             index,
             term,
         };
@@ -114,30 +118,29 @@ impl Bootstrapped {
             data: Some(data),
             metadata,
         };
-        self.snapshotter.save(&snapshot)?;
-        let mut state = self.hard_state;
-        if term > state.term {
-            state = HardState {
-                term,
-                vote: 0,
-                commit: state.commit,
-            };
-        }
-        state.commit = index;
-        let record = walpb::Snapshot {
-            index,
-            term,
-            conf_state: Some(conf_state.clone()),
-        };
-        // In the other order, a crash would leave a commit index that the log does not reach.
-        self.appender.save_snapshot(&record)?;
-        self.appender.save(Some(&state), &[], true)?;
-        self.hard_state = state;
-        self.log = LogStore::new(snapshot.clone(), state, Vec::new());
-        self.snapshot = Some(snapshot);
-        self.snapshot_index = index;
-        self.conf_state = conf_state;
+        self.save_snapshot(&snapshot)?;
+        self.restart_at(snapshot);
         Ok(())
+    }
+
+    /// Like [`continue_behind`](Self::continue_behind), but writes nothing.
+    #[doc(hidden)]
+    pub fn restart_at(&mut self, snapshot: Snapshot) {
+        let SnapshotMetadata { index, term, .. } = snapshot.metadata;
+        if term > self.hard_state.term {
+            (self.hard_state.term, self.hard_state.vote) = (term, 0);
+        }
+        (self.hard_state.commit, self.snapshot_index) = (index, index);
+        self.conf_state = snapshot.metadata.conf_state.clone();
+        self.log = LogStore::new(snapshot.clone(), self.hard_state, Vec::new());
+        self.snapshot = Some(snapshot);
+    }
+
+    /// Makes [`restart_at`](Self::restart_at) durable. No node may start before that.
+    #[doc(hidden)]
+    pub fn save_restart(&mut self) -> Result<()> {
+        let snapshot = self.snapshot.clone().unwrap_or_default();
+        self.save_snapshot(&snapshot)
     }
 
     /// Records a snapshot that was fetched from another member. Its database must already be durable. Entries after the
@@ -146,6 +149,11 @@ impl Bootstrapped {
     /// # Errors
     /// The snapshot or the WAL could not be written. A crash at any step leaves a directory that opens.
     pub fn install_snapshot(mut self, snapshot: &Snapshot) -> Result<()> {
+        self.save_snapshot(snapshot)?;
+        Ok(self.appender.close()?)
+    }
+
+    fn save_snapshot(&mut self, snapshot: &Snapshot) -> Result<()> {
         let SnapshotMetadata {
             index,
             term,
@@ -157,14 +165,15 @@ impl Bootstrapped {
             term,
             conf_state: Some(conf_state),
         })?;
-        // The record takes effect only with this commit index.
+        // The record takes effect only with this commit index. In the other order, a crash would leave a commit index
+        // that the log does not reach.
         let mut state = self.hard_state;
         state.commit = state.commit.max(index);
         if term > state.term {
             (state.term, state.vote) = (term, 0);
         }
         self.appender.save(Some(&state), &[], true)?;
-        Ok(self.appender.close()?)
+        Ok(())
     }
 
     /// Starts the replay after `index`, as if there were a snapshot with `conf_state` and `data` at that index.
@@ -229,6 +238,12 @@ impl Bootstrapped {
         self.hard_state.term
     }
 
+    /// The term of the entry at `index`, if the log has it.
+    #[doc(hidden)]
+    pub fn term_at(&self, index: u64) -> Option<u64> {
+        self.log.term(index).ok()
+    }
+
     /// The recovered commit index.
     pub fn commit_index(&self) -> u64 {
         self.hard_state.commit.max(self.snapshot_index)
@@ -287,6 +302,7 @@ pub fn create(
         snapshot_index: 0,
         conf_state: ConfState::default(),
         configured_at: None,
+        torn_tail: None,
         log: LogStore::default(),
         hard_state: HardState::default(),
         appender,
@@ -329,45 +345,30 @@ pub fn open_with_durable_state(
     options: WalOptions,
     is_durable: impl Fn(u64) -> bool,
 ) -> Result<Bootstrapped> {
-    open_with(
-        fs,
-        wal_dir,
-        snap_dir,
-        options,
-        &is_durable,
-        Reader::read_all,
-    )
+    open_filtered(fs, wal_dir, snap_dir, options, &is_durable, None)
 }
 
-/// Like [`open_with_durable_state`], but only conf changes keep their data. No node may start from the result.
+/// Like [`open_with_durable_state`]. With `needs_data`, only the entries that pass it keep their data, and no node may
+/// start from the result.
 #[doc(hidden)]
-pub fn open_outline(
-    fs: &DynFs,
-    wal_dir: &Path,
-    snap_dir: &Path,
-    options: WalOptions,
-    is_durable: impl Fn(u64) -> bool,
-) -> Result<Bootstrapped> {
-    open_with(
-        fs,
-        wal_dir,
-        snap_dir,
-        options,
-        &is_durable,
-        Reader::read_outline,
-    )
-}
-
-fn open_with(
+pub fn open_filtered(
     fs: &DynFs,
     wal_dir: &Path,
     snap_dir: &Path,
     options: WalOptions,
     is_durable: &dyn Fn(u64) -> bool,
-    read: fn(Reader) -> varve_wal::Result<(Replay, Appender)>,
+    needs_data: Option<fn(&Entry) -> bool>,
 ) -> Result<Bootstrapped> {
     let snapshotter = Snapshotter::new(fs.clone(), snap_dir);
-    let known = Wal::valid_snapshot_entries(fs, wal_dir)?;
+    // This comes first, because opening the WAL erases everything after the last readable record.
+    let (outline, end) = Outline::read(fs, wal_dir)?;
+    let torn_tail = match end {
+        End::Clean => None,
+        End::Corrupt(error) => return Err(error.into()),
+        End::Hole(tail) if !options.unsafe_no_fsync => return Err(tail.error().into()),
+        End::Torn(tail) | End::Hole(tail) => Some(tail),
+    };
+    let known: Vec<_> = outline.valid_snapshots().cloned().collect();
     let from_file = snapshotter.load_newest_valid(&known)?;
     let file_index = from_file.as_ref().map_or(0, |s| s.metadata.index);
     let snapshot = known
@@ -395,7 +396,7 @@ fn open_with(
         term: metadata.term,
         conf_state: None,
     };
-    let read_all = || Wal::open(fs, wal_dir, &start, options).and_then(read);
+    let read_all = || Wal::open(fs, wal_dir, &start, options)?.read_filtered(needs_data);
     let (mut replay, appender) = match read_all() {
         Err(error) if error.is_repairable() => {
             tracing::warn!(%error, "repairing torn write at the end of the WAL");
@@ -451,6 +452,7 @@ fn open_with(
         snapshot_index: metadata.index,
         conf_state: metadata.conf_state,
         configured_at: None,
+        torn_tail,
         snapshot,
         log,
         hard_state,

@@ -15,7 +15,6 @@ mod deleted;
 mod filter;
 #[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
-mod hidden;
 mod json;
 mod list;
 mod listing;

@@ -21,6 +21,8 @@ mod error;
 mod format;
 mod name;
 mod options;
+#[doc(hidden)]
+pub mod outline;
 mod parse;
 mod pipeline;
 mod purge;

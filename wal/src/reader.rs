@@ -4,6 +4,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
 use varve_vfs::DynFs;
 
@@ -52,19 +53,18 @@ impl Reader {
     /// - [`Error::UnexpectedEof`] for a torn tail. If [`Error::is_repairable`], call
     ///   [`Wal::repair`](crate::Wal::repair) once and reopen the WAL.
     pub fn read_all(self) -> Result<(Replay, Appender)> {
-        self.read(false)
+        self.read_filtered(None)
     }
 
-    /// Like [`read_all`](Self::read_all), but only conf changes keep their data, so memory does not grow with the requests.
+    /// Like [`read_all`](Self::read_all), but only the entries that pass `needs_data` keep their data, to save memory.
     #[doc(hidden)]
-    pub fn read_outline(self) -> Result<(Replay, Appender)> {
-        self.read(true)
-    }
-
-    fn read(self, drops_requests: bool) -> Result<(Replay, Appender)> {
+    pub fn read_filtered(
+        self,
+        needs_data: Option<fn(&Entry) -> bool>,
+    ) -> Result<(Replay, Appender)> {
         let mut records = Records::new(self.segments.clone())?;
         let mut accumulator = Accumulator::new(&self.start);
-        accumulator.drops_requests = drops_requests;
+        accumulator.needs_data = needs_data;
         while let Some(record) = records.next_located()? {
             accumulator.add(record, records.path())?;
         }

@@ -124,6 +124,19 @@ impl Records {
         }
     }
 
+    /// Unlike the iterator, this keeps its position after an error.
+    pub(crate) fn next_record(&mut self) -> Result<Option<Record>> {
+        let located = self.next_located()?;
+        Ok(located.map(|record| Record {
+            kind: record.kind,
+            crc: record.crc,
+            data: record.data,
+            segment: Arc::clone(self.path()),
+            offset: record.frame.offset,
+            frame_bytes: LENGTH_BYTES as u64 + record.frame.len.body_bytes(),
+        }))
+    }
+
     /// A segment begins with the checksum and the metadata, and has no more of either: the type of a
     /// record is not under its checksum, its place tells.
     fn check_place(&self, record: &Located) -> Result<()> {
@@ -232,19 +245,11 @@ impl Iterator for Records {
     type Item = Result<Record>;
 
     fn next(&mut self) -> Option<Self::Item> {
-        let next = self.next_located();
+        let next = self.next_record();
         if next.is_err() {
             self.scan = None;
         }
-        let located = next.transpose()?;
-        Some(located.map(|record| Record {
-            kind: record.kind,
-            crc: record.crc,
-            data: record.data,
-            segment: Arc::clone(self.path()),
-            offset: record.frame.offset,
-            frame_bytes: LENGTH_BYTES as u64 + record.frame.len.body_bytes(),
-        }))
+        next.transpose()
     }
 }
 

@@ -13,7 +13,7 @@ use crate::records::{Located, Records};
 mod entry;
 mod survivors;
 
-use entry::decode_entry;
+pub(crate) use entry::decode_entry;
 use survivors::Survivors;
 
 /// The contents of a replayed WAL.
@@ -37,8 +37,8 @@ pub(crate) struct Accumulator {
     has_metadata: bool,
     /// Whether entries are kept, or only counted.
     keep: bool,
-    /// Whether kept entries lose their data, unless they are conf changes.
-    pub(crate) drops_requests: bool,
+    /// If set, only the entries that pass it keep their data.
+    pub(crate) needs_data: Option<fn(&Entry) -> bool>,
     count: usize,
     survivors: Survivors,
     /// Index of the last entry or snapshot recorded.
@@ -58,7 +58,7 @@ impl Accumulator {
     pub(crate) fn checking(start: &Snapshot) -> Self {
         Self {
             keep: false,
-            drops_requests: false,
+            needs_data: None,
             count: 0,
             survivors: Survivors::default(),
             start: start.clone(),
@@ -146,9 +146,9 @@ impl Accumulator {
                         entries.truncate(position);
                         self.survivors.cut_to(position);
                     }
-                    if self.drops_requests {
-                        let change = entry.data.as_deref().filter(|_| entry.r#type != 0);
-                        entry.data = change.map(Bytes::copy_from_slice);
+                    if let Some(needs_data) = self.needs_data {
+                        let needed = entry.data.as_deref().filter(|_| needs_data(&entry));
+                        entry.data = needed.map(Bytes::copy_from_slice);
                     }
                     self.survivors.begin(block, entries);
                     entries.push(entry);

@@ -3,6 +3,7 @@ pub mod advice;
 pub mod evidence;
 pub mod layout;
 pub mod locate;
+pub mod plan;
 pub mod read_only;
 pub mod refusal;
 pub mod repair;

@@ -23,6 +23,7 @@ use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, t
 use varve_v2store::{Store as V2Store, Time};
 use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable};
 use varve_wal::WalOptions;
+use varve_wal::outline::FIRST_TERM;
 
 use crate::database::Database;
 use crate::directory::layout::{DB, MEMBER, SNAP, STAGED, WAL, unusable};
@@ -30,8 +31,6 @@ use crate::error::StartError;
 use crate::initial_cluster::InitialCluster;
 
 const DIR_MODE: u32 = 0o700;
-/// The term in which the members of a new cluster are written.
-pub(crate) const FIRST_TERM: u64 = 1;
 /// Who the member is, and who belongs to its cluster.
 #[derive(Clone, Debug)]
 pub struct Identity {

@@ -10,11 +10,12 @@ use varve_wal::WalOptions;
 use crate::apply::conf_change::conf_state;
 use crate::apply::stored_cluster::Rows;
 use crate::database::{Database, EngineOptions, consistent_index};
+use crate::directory::evidence::applied_term;
 use crate::directory::layout::{DataDir, unusable};
 use crate::directory::read_only::ReadOnlyFs;
 use crate::error::StartError;
 use crate::log_check::{LogCheck, allows_fork};
-use crate::stored_log::{applied_term, membership_records, open_wal, v2_store};
+use crate::stored_log::{is_conf_change, membership_records, open_wal, v2_store};
 
 /// A record of the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,7 +62,14 @@ pub fn repair_members(
         inline_pipeline: true,
         ..WalOptions::default()
     };
-    let mut boot = open_wal(&dry_run, dir, &database, &*engine, options)?;
+    let mut boot = open_wal(
+        &dry_run,
+        dir,
+        &database,
+        &*engine,
+        options,
+        Some(is_conf_change),
+    )?;
     let index = consistent_index(&*engine)?;
     if index < boot.snapshot_index || boot.lacks_entry(index, applied_term(&*engine)?) {
         return Err(other(
@@ -70,7 +78,7 @@ pub fn repair_members(
     }
     boot.note_committed(index);
     let (rows, mut v2) = (Rows::of_snapshot(&*engine.snapshot()?)?, v2_store(&boot)?);
-    let records = membership_records((&dry_run, dir), &boot, rows, &v2, index)?;
+    let records = membership_records(&dry_run, dir, &boot, rows, &v2, index)?;
     let found = Found {
         raft: records.members(&conf_state(&records.logged)),
         database: records.members(&conf_state(&records.rows.cluster)),

@@ -120,13 +120,13 @@ impl Parts {
         })?;
         let ask = || network.block_on(release::ask_peers(repair.config, &opened, client));
         release::settle(&mut config, &opened, &ask)?;
-        log::configuration(&config, !opened.boot.is_new);
+        log::configuration(&config, !opened.plan.boot.is_new);
         let (metrics, store_failure) = (Arc::new(Metrics::new(&config)), StoreFailure::default());
         let mut backend = backend_options(&config, &metrics, &store_failure);
         let mut options = store_options(&config, &metrics);
         tune(&mut backend, &mut options);
         let is_stamped = opened.is_stamped;
-        let stored = Stored::open(opened, (&config, dir, &database), backend, options)?;
+        let stored = Stored::open(opened, &config, backend, options)?;
         if let Some(threshold) = config.bootstrap_defrag_bytes {
             give_back_unused(&stored.store, threshold)?;
         }

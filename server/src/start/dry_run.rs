@@ -2,6 +2,7 @@
 //!
 //! The WAL and snapshots are read in place. The database is replaced by an in-memory copy of
 //! everything but its keys, which is small enough to read between two commits.
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
 
@@ -15,6 +16,7 @@ use varve_state::apply::conf_change::{has_listed, have_same_members, preview};
 use varve_state::apply::stored_cluster;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::layout::{DataDir, unusable};
+use varve_state::directory::plan::check_pages;
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::{OpenOptions, RealFs};
 
@@ -39,8 +41,9 @@ pub(crate) struct DryRun {
     pub(crate) cluster: Cluster,
     /// Whether the WAL has a further conf change, which the cluster may have accepted.
     pub(crate) has_undecided_change: bool,
-    pub(crate) applied_index: u64,
-    pub(crate) last_index: u64,
+    /// The plan, as `varveutl verify` prints it.
+    pub(crate) summary: String,
+    btree_file: Option<PathBuf>,
     pub(crate) has_alarm: bool,
     pub(crate) database: Database,
 }
@@ -79,12 +82,14 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         },
     };
     let mut opened = bootstrap::open_with(&opening, engine)?;
-    // Recovery may have switched to a database received from the leader.
-    opened.engine = without_keys(&*opened.engine)?;
+    let (summary, btree_file) = (opened.plan.to_string(), opened.plan.btree_file());
+    if opened.plan.received.take().is_some() {
+        opened.plan.engine = without_keys(&*opened.plan.engine)?;
+    }
     release::settle(config, &opened, &|| None)?;
     let stored = Stored::open(
         opened,
-        (config, dir, &database),
+        config,
         BackendOptions::default(),
         StoreOptions::default(),
     )?;
@@ -92,8 +97,8 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
     let found = DryRun {
         cluster,
         has_undecided_change,
-        applied_index: stored.durable_index,
-        last_index: stored.boot.last_index(),
+        summary,
+        btree_file,
         has_alarm: has_alarm(stored.store.backend())?,
         database: database.clone(),
     };
@@ -125,10 +130,12 @@ fn replay_membership(stored: &Stored) -> Result<(Cluster, bool), StartError> {
     });
     let committed = &changes[..changes.partition_point(|entry| entry.index <= boot.commit_index())];
     let start = &stored.membership.cluster;
-    let proven = preview(start.clone(), committed, |id| {
-        stored.known_members.contains(&id)
-    });
-    let latest = preview(start.clone(), &changes, |_| true);
+    let proven = preview(
+        start.clone(),
+        committed,
+        Some(&|id| stored.known_members.contains(&id)),
+    );
+    let latest = preview(start.clone(), &changes, Some(&|_| true));
     // etcd 3.4 advances the database's index only when it writes a key, so its rows can confirm later changes.
     let is_confirmed = have_same_members(&rows, &latest)
         && (latest.removed()).all(|id| proven.is_removed(id) || rows.is_removed(id));
@@ -186,16 +193,10 @@ impl DryRun {
     /// concurrent commit invalidated the check.
     pub(crate) fn check_pages(&self) -> Result<bool, StartError> {
         let database = &self.database;
-        if database.kind != EngineKind::Btree {
+        let Some(path) = &self.btree_file else {
             return Ok(false);
-        }
-        let checked = between_commits(database, || {
-            let errors = database.open_read_only(&database.path())?.check().errors;
-            errors
-                .into_iter()
-                .next()
-                .map_or(Ok(()), |error| Err(error.into()))
-        });
+        };
+        let checked = between_commits(database, || check_pages(database, path));
         Ok(checked?.is_some())
     }
 }

@@ -9,10 +9,10 @@ use varve_state::StartError;
 use varve_state::apply::compat::{Minor, minor};
 use varve_state::apply::has_v2_keys_after;
 use varve_state::directory::refusal::{Evidence, decide};
-use varve_state::stored_release::{StoredRelease, UNDECIDED, WITHOUT_TERM, release_for};
+use varve_state::stored_release::{UNDECIDED, WITHOUT_TERM, release_for};
 use varve_vfs::durable;
 
-use super::bootstrap::{Opened, v2_store};
+use super::bootstrap::Opened;
 use crate::config::{CompatVersion, Config};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
@@ -31,7 +31,7 @@ pub(super) fn settle(
     opened: &Opened,
     ask: &dyn Fn() -> Option<Minor>,
 ) -> Result<(), StartError> {
-    let stored = StoredRelease::read(&*opened.engine)?.version(&opened.boot)?;
+    let stored = opened.plan.release.version(&opened.plan.boot)?;
     let found = match joined_version(config, opened, ask)? {
         Joined::Irrelevant => stored,
         Joined::At(version) => stored.max(Some(version)),
@@ -72,7 +72,7 @@ pub(super) fn settle(
 /// Selects the newest release that can run on this directory, because an older one may be unable to apply the log.
 fn guess(config: &mut Config, opened: &Opened, stored: Option<Minor>) -> Result<(), StartError> {
     let may_have_v2 = stored.is_none_or(|version| release_for(version).has_v2_api());
-    if may_have_v2 && has_v2_keys_after(v2_store(&opened.boot)?, &opened.boot) {
+    if may_have_v2 && has_v2_keys_after(opened.plan.v2.clone(), &opened.plan.boot) {
         config.stand_in_for(CompatVersion::V35);
     } else {
         config.stand_in_for(config.newest_compat());
@@ -93,9 +93,9 @@ fn joined_version(
     opened: &Opened,
     ask: &dyn Fn() -> Option<Minor>,
 ) -> Result<Joined, StartError> {
-    let (fs, boot) = (&opened.fs, &opened.boot);
-    let (id, path) = (boot.node_id, opened.dir.joined_version());
-    let snapshot = opened.engine.snapshot()?;
+    let (fs, boot) = (&opened.plan.database.fs, &opened.plan.boot);
+    let (id, path) = (boot.node_id, opened.plan.dir.joined_version());
+    let snapshot = opened.plan.engine.snapshot()?;
     let own_row = snapshot.get(schema::MEMBERS, format!("{id:x}").as_bytes())?;
     if own_row.is_some() {
         return Ok(Joined::Irrelevant);
@@ -143,10 +143,10 @@ pub(super) async fn ask_peers(
         let urls = others.flat_map(|member| &member.peer_urls);
         let cluster = remote::first(urls.map(async |url| {
             let cluster = remote::fetch_cluster(client, url, timeout, false).await?;
-            (cluster.cluster_id == opened.boot.cluster_id).then_some(cluster)
+            (cluster.cluster_id == opened.plan.boot.cluster_id).then_some(cluster)
         }));
         peers.extend(cluster.await?.members().cloned());
-        peers.retain(|member| member.id != opened.boot.node_id);
+        peers.retain(|member| member.id != opened.plan.boot.node_id);
     }
     remote::first(peers.iter().map(async |peer| {
         let versions = remote::fetch_versions(client, peer, timeout).await?;

@@ -8,25 +8,20 @@ use std::sync::Arc;
 use parking_lot::RwLock;
 use varve_backend::{Backend, BackendOptions};
 use varve_mvcc::{Store, StoreOptions, schema};
-use varve_proto::raftpb::EntryType;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
 use varve_state::Seeded;
 use varve_state::StartError;
-use varve_state::apply::conf_change::{Verdicts, promoted};
+use varve_state::apply::conf_change::Verdicts;
 use varve_state::apply::reconcile::Membership;
-use varve_state::apply::stored_cluster::Rows;
 use varve_state::apply::stored_versions::Storage;
 use varve_state::apply::v2_store::{V2View, WallClock, has_user_data};
 use varve_state::apply::waiters::Waiters;
 use varve_state::apply::{Alarms, Applier, ApplierParts, ClusterView, LocalOptions};
 use varve_state::auth::AuthStore;
-use varve_state::database::Database;
-pub(crate) use varve_state::directory::evidence::contents::refuse_removed;
-use varve_state::directory::evidence::contents::{Contents, decide};
-use varve_state::directory::layout::DataDir;
-use varve_state::stored_log::membership_records;
-use varve_state::stored_release::StoredRelease;
+use varve_state::database::{Database, consistent_index};
+pub(crate) use varve_state::directory::plan::refuse_removed;
+use varve_state::directory::plan::{Plan, Policy};
 use varve_v2store::Store as V2Store;
 
 use crate::config::{Config, EngineKind};
@@ -35,10 +30,7 @@ use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
-use crate::start::bootstrap::{
-    Opened, applied_term, consistent_index, continue_behind, force_new_cluster, recover_membership,
-    v2_store,
-};
+use crate::start::bootstrap::{Opened, force_new_cluster};
 
 /// A store and the log that goes with it.
 pub(crate) struct Stored {
@@ -68,82 +60,76 @@ pub(crate) struct Replica {
 }
 
 impl Stored {
-    /// Opens the store of a directory whose log was opened.
+    /// Executes the plan, if the flags admit it.
     pub(crate) fn open(
         opened: Opened,
-        (config, dir, database): (&Config, &DataDir, &Database),
+        config: &Config,
         backend: BackendOptions,
         options: StoreOptions,
     ) -> Result<Self, StartError> {
         let Opened {
-            engine,
-            mut boot,
-            remotes,
-            ..
+            plan, own, remotes, ..
         } = opened;
-        let mut durable_index = consistent_index(&*engine)?;
-        let is_ahead_of_wal = boot.lacks_entry(durable_index, applied_term(&*engine)?);
-        let release = StoredRelease::read(&*engine)?;
+        let is_forced = config.force_new_cluster && !plan.boot.is_new;
+        let admitted = plan.admit(Policy {
+            compat: config.compat,
+            is_forced,
+            gives_up_v2_keys: config.skip_v2_check,
+        });
+        let Plan {
+            dir,
+            database,
+            mut engine,
+            applied: durable_index,
+            mut boot,
+            v2,
+            records,
+            mut known_members,
+            ..
+        } = plan;
+        if let Some(received) = &plan.received {
+            drop(engine);
+            engine = database.receive(received)?;
+            drop(own);
+            database.discard_replaced();
+        }
+        let stored_index = consistent_index(&*engine)?;
         let store = Store::open(Backend::open(engine, backend)?, options)?;
         varve_state::database::init_auth_revision(&store)?;
-        if database.kind == EngineKind::Btree && durable_index > 0 {
+        if database.kind == EngineKind::Btree && stored_index > 0 {
             // Checksums that this start computed are stored only by a commit. Without one, a restart would compute them
             // again, over whatever has become corrupt since.
-            let (key, index) = (schema::META_CONSISTENT_INDEX, durable_index.to_be_bytes());
+            let (key, index) = (schema::META_CONSISTENT_INDEX, stored_index.to_be_bytes());
             let mut txn = store.write();
             txn.put_raw(schema::META, key.into(), index.to_vec().into());
             txn.end();
         }
         // As in etcd, a running member's file has every bucket, which tools that read it rely on.
         store.backend().force_commit()?;
-        if durable_index < boot.snapshot_index {
-            // This start installed a received database. Older etcd leaders do not advance the consistent
-            // index for every entry, but the database does contain everything up to its snapshot.
-            durable_index = boot.snapshot_index;
+        if stored_index < durable_index {
+            // The next start must not look for the received file again.
             let mut txn = store.write();
             txn.set_applied(durable_index, boot.snapshot_term());
             txn.end_durable()?;
         }
-        if is_ahead_of_wal {
-            continue_behind(&mut boot, &store, (config, dir, database), durable_index)?;
+        // Only now, because `varveutl repair-members` needs the received database in place.
+        let conf_state = admitted?;
+        if let Some(log_index) = plan.shortened_to {
+            tracing::warn!(
+                database_index = durable_index,
+                log_index,
+                "the database is ahead of the WAL; resuming from the database's index"
+            );
+            boot.save_restart()?;
         }
-        boot.note_committed(durable_index);
-        recover_membership(&mut boot, &store, durable_index)?;
-        let (v2, rows) = (
-            v2_store(&boot)?,
-            Rows::of_store(&store, boot.cluster_id, boot.node_id)?,
-        );
-        let changes = boot.entries_where(|entry| entry.r#type() == EntryType::EntryConfChange);
-        // etcd 3.4 commits rows without the index, so they can be ahead of it.
-        let listed = rows
-            .cluster
-            .members()
-            .chain(&remotes)
-            .map(|member| member.id);
-        let known_members = listed
-            .chain(rows.cluster.removed())
-            .chain(promoted(&changes))
-            .chain([boot.node_id])
-            .collect();
-        let mut records = membership_records((&database.fs, dir), &boot, rows, &v2, durable_index)?;
-        if boot.last_index().max(durable_index) == boot.snapshot_index {
-            records.forget_runs_before_restore();
-        }
-        let is_forced = config.force_new_cluster && !boot.is_new;
+        known_members.extend(remotes.iter().map(|member| member.id));
         let unlisted_voters = if is_forced {
             Vec::new()
         } else {
             records.unlisted_voters()
         };
         let unlisted_voters = UnlistedVoters::new(unlisted_voters, &database.fs, &dir.wal);
-        let (conf_state, membership) = decide(Contents {
-            records,
-            release: &release,
-            boot: &boot,
-            compat: config.compat,
-            is_forced,
-            gives_up_v2_keys: config.skip_v2_check,
-        })?;
+        let membership = records.into_membership(&conf_state);
         boot.set_configuration(durable_index, conf_state);
         // Last, because it appends to the WAL.
         if is_forced {

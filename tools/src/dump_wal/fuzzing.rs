@@ -3,7 +3,8 @@ use std::path::Path;
 
 use prost::Message as _;
 use varve_proto::raftpb::Entry;
-use varve_state::directory::replay::{Logged, Outline};
+use varve_state::directory::replay::Logged;
+use varve_wal::outline::Outline;
 use varve_wal::{Record, RecordKind};
 
 use super::filter::{ENTRY_TYPES, Filter};
@@ -32,6 +33,7 @@ pub(crate) fn record(kind: usize, data: &[u8]) {
     let mut outline = Outline::default();
     // The second record overwrites the first.
     drop((outline.add(&record), outline.add(&record)));
+    drop(outline.check_next(&record, 1));
     drop(outline.runs(&(0..u64::MAX)));
     if let Ok(content) = raw::Content::of(&record) {
         drop((content.text(&record), content.json(&record).to_string()));

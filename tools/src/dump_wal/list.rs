@@ -3,7 +3,7 @@ use anyhow::Result;
 
 use varve_console::decode_kubernetes;
 use varve_raftnode::membership::conf_state_json;
-use varve_state::directory::replay::Outline;
+use varve_wal::outline::Outline;
 
 use super::Place;
 use super::args::Cli;

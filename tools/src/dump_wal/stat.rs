@@ -3,16 +3,13 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use anyhow::Result;
-use prost::Message as _;
 use serde_json::json;
-use varve_proto::etcdserverpb::Metadata;
-use varve_proto::raftpb::{Entry, HardState};
-use varve_proto::walpb::Snapshot;
-use varve_wal::{Record, RecordKind};
+use varve_proto::raftpb::Entry;
+use varve_wal::Record;
+use varve_wal::outline::Outline;
 
 use super::args::Cli;
 use super::filter::Filter;
-use super::log::Run;
 use super::request::Request;
 use super::start::Start;
 use super::steady::{Steady, Stop};
@@ -51,10 +48,8 @@ struct Counted {
 /// The whole log, counted.
 #[derive(Debug, Default)]
 struct Statistics {
-    metadata: Metadata,
-    state: HardState,
+    outline: Outline,
     segments: Vec<Use>,
-    run: Run,
     entries: Vec<Counted>,
     overridden: u64,
 }
@@ -68,17 +63,11 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     };
     let end = cli.end_index.unwrap_or(u64::MAX);
     let indexes = start.after()..end;
-    let mut statistics = Statistics {
-        run: Run::excerpt(),
-        ..Statistics::default()
-    };
+    let mut statistics = Statistics::default();
     let mut records = Steady::new(place, console, || place.open_all())?;
     let mut stop = None;
     for record in records.by_ref() {
-        let added = record.and_then(|record| {
-            let added = statistics.add(&record, &mut filter, &indexes);
-            added.map_err(|flaw| Stop::at(&record, &flaw))
-        });
+        let added = record.and_then(|record| statistics.add(&record, &mut filter, &indexes));
         if let Err(why) = added {
             stop = Some(why);
             break;
@@ -104,7 +93,7 @@ impl Statistics {
         record: &Record,
         filter: &mut Filter,
         indexes: &Range<u64>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Stop> {
         let name = file_name(&record.segment);
         if self
             .segments
@@ -116,24 +105,17 @@ impl Statistics {
                 ..Use::default()
             });
         }
-        let data = record.data.clone();
-        let entry = match record.kind {
-            RecordKind::Crc => None,
-            RecordKind::Snapshot => {
-                let snapshot = Snapshot::decode(data).map_err(|e| format!("snapshot: {e}"))?;
-                self.run.snapshot = self.run.snapshot.max(snapshot.index);
-                None
-            }
-            RecordKind::Metadata => {
-                self.metadata = Metadata::decode(data).map_err(|e| format!("metadata: {e}"))?;
-                None
-            }
-            RecordKind::State => {
-                self.state = HardState::decode(data).map_err(|e| format!("hard state: {e}"))?;
-                None
-            }
-            RecordKind::Entry => Some(Entry::decode(data).map_err(|e| format!("entry: {e}"))?),
-        };
+        let checked = self.outline.check_next(record, 0);
+        checked.map_err(|flaw| Stop::at(record, &flaw))?;
+        let added = self.outline.add(record)?;
+        while self
+            .entries
+            .pop_if(|old| added.overwrites(old.index))
+            .is_some()
+        {
+            self.overridden += 1;
+        }
+        let entry = added.entry;
         if let Some(segment) = self.segments.last_mut() {
             segment.log_bytes = record.offset + record.frame_bytes;
             segment.records += 1;
@@ -143,21 +125,12 @@ impl Statistics {
             }
         }
         if let Some(entry) = entry {
-            self.entry(&entry, record.frame_bytes, filter, indexes)?;
+            self.entry(&entry, record.frame_bytes, filter, indexes);
         }
         Ok(())
     }
 
-    fn entry(
-        &mut self,
-        entry: &Entry,
-        bytes: u64,
-        filter: &mut Filter,
-        indexes: &Range<u64>,
-    ) -> Result<(), String> {
-        let keep = self.run.place(entry.index, self.entries.len())?;
-        self.overridden += (self.entries.len() - keep) as u64;
-        self.entries.truncate(keep);
+    fn entry(&mut self, entry: &Entry, bytes: u64, filter: &mut Filter, indexes: &Range<u64>) {
         let request = Request::of(entry);
         let wanted = entry.index > indexes.start && entry.index < indexes.end;
         if wanted {
@@ -166,7 +139,6 @@ impl Statistics {
         let name = (wanted && filter.passes(&request, None)).then(|| request.type_name());
         let index = entry.index;
         self.entries.push(Counted { index, name, bytes });
-        Ok(())
     }
 
     /// Sizes of the segments, also of those that damage kept from being read.
@@ -207,11 +179,11 @@ impl Statistics {
             console.out,
             "member {:x} of cluster {:x}, term {}, vote {:x}, commit {}\n\
          entries {range}; {} more were overridden\n",
-            self.metadata.node_id,
-            self.metadata.cluster_id,
-            self.state.term,
-            self.state.vote,
-            self.state.commit,
+            self.outline.metadata.node_id,
+            self.outline.metadata.cluster_id,
+            self.outline.state.term,
+            self.outline.state.vote,
+            self.outline.state.commit,
             self.overridden,
         )?;
         console.heading(&format!(
@@ -255,7 +227,7 @@ impl Statistics {
     }
 
     fn print_json(&self, kinds: &BTreeMap<&str, Kind>, console: &mut Console<'_>) -> Result<()> {
-        let head = super::json::head(&Start::Nothing, &self.metadata, &self.state);
+        let head = super::json::head(&Start::Nothing, &self.outline.metadata, &self.outline.state);
         writeln!(console.out, "{head}")?;
         for (name, kind) in kinds {
             let line = json!({

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use anyhow::Result;
 use varve_state::directory::replay::Segments;
+use varve_wal::outline::End;
 use varve_wal::{ReadOnly, Record, SegmentName, Wal};
 
-use super::hidden::Tail;
 use super::place::{Place, gap};
 use crate::console::{Console, Progress};
 
@@ -33,6 +33,12 @@ pub(super) enum Stop {
     /// The last record is being written.
     Growing(String),
     Damage(String),
+}
+
+impl From<varve_wal::Error> for Stop {
+    fn from(error: varve_wal::Error) -> Self {
+        Self::Damage(error.to_string())
+    }
 }
 
 impl Stop {
@@ -83,7 +89,8 @@ pub(super) struct Steady<'a> {
     crc: u32,
     /// Where the newest record given stands.
     last: Option<(Arc<Path>, u64)>,
-    tail: Tail,
+    /// Where that record ends.
+    end_offset: u64,
     /// Records given of that segment.
     in_segment: u64,
     /// What was wrong when the log was read last.
@@ -116,7 +123,7 @@ impl<'a> Steady<'a> {
             open: Box::new(open),
             segments,
             last: None,
-            tail: Tail::default(),
+            end_offset: 0,
             in_segment: 0,
             suspect: None,
             attempts: 0,
@@ -163,7 +170,7 @@ impl<'a> Steady<'a> {
         }
         self.in_segment += 1;
         self.crc = record.crc;
-        self.tail.add(&record);
+        self.end_offset = record.offset + record.frame_bytes;
         self.last = Some((Arc::clone(&record.segment), record.offset));
         self.progress.advance(record.frame_bytes);
         Ok(record)
@@ -252,13 +259,17 @@ impl<'a> Steady<'a> {
         if let Some(missing) = &self.missing {
             return Some(Stop::Damage(missing.clone()));
         }
-        let (name, segment) = self.segments.last()?;
-        let hidden = self.tail.hidden(&self.fs, *name, segment)?;
-        Some(if hidden.is_corruption {
-            Stop::Damage(hidden.description)
-        } else {
-            Stop::TornCommit(hidden.description)
-        })
+        let (_, segment) = self.segments.last()?;
+        match End::after(&self.fs, segment, self.end_offset) {
+            Ok(End::Torn(tail)) if tail.has_commit => {
+                Some(Stop::TornCommit(tail.error().to_string()))
+            }
+            Ok(End::Clean | End::Torn(_)) => None,
+            Ok(End::Hole(tail)) => Some(tail.error().into()),
+            // A running member has purged it, so it was complete.
+            Err(_) if !segment.exists() => None,
+            Ok(End::Corrupt(error)) | Err(error) => Some(error.into()),
+        }
     }
 }
 

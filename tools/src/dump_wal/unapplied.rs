@@ -3,12 +3,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use anyhow::Result;
-use prost::Message as _;
-use varve_proto::raftpb::{Entry, HardState};
-use varve_proto::walpb::Snapshot;
+use varve_proto::raftpb::Entry;
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::OpenOptions;
-use varve_wal::{RecordKind, Wal};
+use varve_wal::Wal;
+use varve_wal::outline::{Added, Outline};
 
 use super::request::Request;
 use super::tolerant::{self, Item};
@@ -51,27 +50,39 @@ impl Unapplied {
         let [segment] = &segments[..] else {
             return Ok(false);
         };
-        let (mut end, mut has_applied, mut is_ahead) = (0, false, false);
+        let (mut this, mut outline, mut end) = (Self::default(), Outline::default(), 0);
         for record in Wal::open_segment_read_only(&fs, segment)?.records()? {
             let record = record?;
             end = record.offset + record.frame_bytes;
-            if record.kind == RecordKind::Entry {
-                let entry = Entry::decode(record.data)?;
-                has_applied |= entry.index == applied;
-                is_ahead |= entry.index > applied && is_write(&entry);
-            } else if record.kind == RecordKind::Snapshot {
-                is_ahead |= Snapshot::decode(record.data)?.index > applied;
-            }
+            this.add(&outline.add(&record)?, applied);
         }
         let mut tail = vec![0; TAIL_BYTES];
         fs.open(segment, OpenOptions::read_only())?
             .read_exact_at(&mut tail, end)?;
-        Ok(has_applied && !is_ahead && tail.iter().all(|byte| *byte == 0))
+        Ok(outline.term_at(applied).is_some()
+            && this.requests.is_empty()
+            && outline.snapshot_index() <= applied
+            && tail.iter().all(|byte| *byte == 0))
+    }
+
+    fn add(&mut self, added: &Added, applied: u64) {
+        while self
+            .requests
+            .last()
+            .is_some_and(|old| added.overwrites(*old))
+        {
+            self.requests.pop_last();
+        }
+        let write = added
+            .entry
+            .iter()
+            .filter(|entry| entry.index > applied && is_write(entry));
+        self.requests.extend(write.map(|entry| entry.index));
     }
 
     pub(crate) fn read(dir: &Path, applied: u64) -> Result<Self> {
         let mut this = Self::default();
-        let (mut commit, mut last_entry) = (0, 0);
+        let mut outline = Outline::default();
         tolerant::read_dir(dir, applied.saturating_sub(1), &mut |item| {
             let record = match item {
                 Item::Record(record) => record,
@@ -82,28 +93,13 @@ impl Unapplied {
                     return Ok(());
                 }
             };
-            match record.kind {
-                RecordKind::Entry => {
-                    let entry = Entry::decode(record.data)?;
-                    if last_entry == 0 {
-                        this.compacted = this.compacted.max(entry.index - 1);
-                    }
-                    last_entry = entry.index;
-                    // An entry replaces all entries from its index on.
-                    drop(this.requests.split_off(&entry.index));
-                    if entry.index > applied && is_write(&entry) {
-                        this.requests.insert(entry.index);
-                    }
-                }
-                RecordKind::Snapshot => {
-                    this.compacted = this.compacted.max(Snapshot::decode(record.data)?.index);
-                }
-                RecordKind::State => commit = HardState::decode(record.data)?.commit,
-                RecordKind::Crc | RecordKind::Metadata => {}
-            }
+            this.add(&outline.add(&record)?, applied);
             Ok(())
         })?;
-        this.last = last_entry.max(this.compacted);
+        let purged = outline.spans().first().map_or(0, |span| span.first - 1);
+        this.compacted = outline.snapshot_index().max(purged);
+        this.last = outline.last_index().max(this.compacted);
+        let commit = outline.state.commit;
         if commit > this.last.max(applied) {
             let last = this.last;
             this.gap = Some(format!(

@@ -10,6 +10,7 @@ use clap::Parser as _;
 use varve_state::directory::evidence::{Files, Journal, Pairing, StoredState};
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
+use varve_state::directory::plan::Plan;
 use varve_state::directory::read_only::ReadOnlyFs;
 
 use crate::console::Console;
@@ -30,14 +31,8 @@ pub(super) fn run(
         log.push(flag);
     }
     log.extend(["--".into(), data_dir.into()]);
-    let database: [OsString; 4] = [
-        "etcd-dump-db".into(),
-        "check".into(),
-        "--".into(),
-        data_dir.into(),
-    ];
     let log_is_sound = dump_wal::run(&dump_wal::Cli::try_parse_from(log)?, console)?;
-    let database_is_sound = dump_db::run(&dump_db::Cli::try_parse_from(database)?, console)?;
+    let database_is_sound = check_database(data_dir, console)?;
     if !log_is_sound || !database_is_sound {
         bail!("{} is corrupt", data_dir.display());
     }
@@ -53,9 +48,21 @@ pub(super) fn run(
         let [database, wal] = found.describe();
         bail!("{problem} (database: {database}; WAL: {wal})");
     }
-    files
-        .trial_start(&found)
+    let plan = Plan::read(&files, None)
+        .and_then(|plan| plan.admit(plan.default_policy()?).map(|_| plan))
         .context("a member cannot start from these files")?;
+    if let Some(received) = &plan.received
+        && !check_database(received, console)?
+    {
+        bail!(
+            "{} is corrupt, and a start would install it",
+            received.display()
+        );
+    }
+    // The examination has compared the WAL only with the installed database.
+    if plan.shortened_to.is_some() {
+        bail!("the WAL has lost entries: {plan}");
+    }
     if found.pairing != Pairing::Proven {
         writeln!(
             console.out,
@@ -63,11 +70,16 @@ pub(super) fn run(
             found.proof()
         )?;
     }
-    writeln!(
-        console.out,
-        "OK: the database has applied WAL entries up to index {} of {}",
-        found.stored.index.unwrap_or_default(),
-        found.scan.last_index()
-    )?;
+    writeln!(console.out, "OK: {plan}")?;
     Ok(())
+}
+
+fn check_database(path: &Path, console: &mut Console<'_>) -> Result<bool> {
+    let words: [OsString; 4] = [
+        "etcd-dump-db".into(),
+        "check".into(),
+        "--".into(),
+        path.into(),
+    ];
+    dump_db::run(&dump_db::Cli::try_parse_from(words)?, console)
 }

@@ -15,7 +15,7 @@ const DATA_TAG: u8 = 4 << 3 | 2;
 
 /// The entry that `bytes` encode; `None` when they encode none.
 #[inline]
-pub(super) fn decode_entry(mut bytes: Bytes) -> Option<Entry> {
+pub(crate) fn decode_entry(mut bytes: Bytes) -> Option<Entry> {
     let Some((mut entry, data_at)) = plain(&bytes) else {
         return Entry::decode(bytes).ok();
     };

@@ -3,11 +3,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
 
-use varve_proto::prost::Message as _;
-use varve_proto::raftpb::Entry;
-use varve_proto::walpb;
 use varve_vfs::durable;
-use varve_wal::{RecordKind, Wal};
+use varve_wal::outline::Outline;
 
 use super::context::Context;
 use super::recorder::Confirmed;
@@ -145,7 +142,10 @@ fn discover(
         }
         manifest.lineage = origin.lineage;
         manifest.parent = Some(origin.parent);
-    } else if previous.is_none() && began_with_restore(context) {
+    } else if previous.is_none()
+        && Outline::beginning(&context.local.fs, &context.local.wal_dir)
+            .is_ok_and(|wal| wal.restored_at().is_some())
+    {
         // A snapshot does not say which history it is from, so only this cluster's ID connects them.
         let histories = group(&context.repository, timelines)?;
         let leading = histories.iter().flat_map(History::leading);
@@ -161,20 +161,6 @@ fn discover(
         .filter(|index| (1..=started.position.index).contains(index))
         .max();
     Ok((manifest, archived))
-}
-
-/// Whether the WAL begins as `snapshot restore` writes it: with a snapshot from before the first election.
-fn began_with_restore(context: &Context) -> bool {
-    let wal = Wal::open_all_read_only(&context.local.fs, &context.local.wal_dir);
-    let records = wal.and_then(|wal| wal.records()).into_iter().flatten();
-    let mut terms = records
-        .map_while(std::result::Result::ok)
-        .filter_map(|record| match record.kind {
-            RecordKind::Entry => Some((false, Entry::decode(record.data).ok()?.term)),
-            RecordKind::Snapshot => Some((true, walpb::Snapshot::decode(record.data).ok()?.term)),
-            _ => None,
-        });
-    terms.find(|(is_snapshot, term)| *term > 1 || *is_snapshot && *term == 1) == Some((true, 1))
 }
 
 /// Archiving continues, because the change may be deliberate and a backup is better than none.

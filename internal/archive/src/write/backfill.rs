@@ -6,10 +6,10 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::path::Path;
 
-use varve_proto::prost::Message as _;
-use varve_proto::raftpb::{Entry, HardState};
+use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
 use varve_vfs::DynFs;
+use varve_wal::outline::Outline;
 use varve_wal::{RecordKind, Wal};
 
 /// How far before the first missing entry to start, in order to compute the fingerprint at that point.
@@ -39,44 +39,26 @@ pub(super) fn read(
         Err(varve_wal::Error::NoSegment { .. }) => return Ok(()),
         wal => wal?,
     };
-    let mut pending: VecDeque<Entry> = VecDeque::new();
+    let (mut outline, mut pending) = (Outline::default(), VecDeque::<Entry>::new());
     for record in wal.records()? {
         let record = match record {
             // The member is still writing this record.
             Err(error) if error.is_repairable() => break,
             record => record?,
         };
-        let committed = match record.kind {
-            RecordKind::Entry => {
-                let entry = Entry::decode(record.data)?;
-                pending.truncate(pending.partition_point(|old| old.index < entry.index));
-                if pending
-                    .back()
-                    .is_some_and(|last| last.index + 1 != entry.index)
-                {
-                    pending.clear();
-                }
+        let added = outline.add(&record)?;
+        while pending
+            .pop_back_if(|old| added.discards(old.index))
+            .is_some()
+        {}
+        let committed = match added.entry {
+            Some(entry) => {
                 let is_applied = (entry.index, entry.term) == (applied.index, applied.term);
                 pending.push_back(entry);
                 if is_applied { applied.index } else { 0 }
             }
-            RecordKind::State => HardState::decode(record.data)?.commit,
-            RecordKind::Snapshot => {
-                // A leader's snapshot replaces uncommitted entries without overwriting them.
-                let snapshot = Snapshot::decode(record.data)?;
-                let is_local = pending
-                    .iter()
-                    .any(|entry| (entry.index, entry.term) == (snapshot.index, snapshot.term));
-                if !is_local
-                    && pending
-                        .front()
-                        .is_some_and(|entry| entry.index <= snapshot.index)
-                {
-                    pending.clear();
-                }
-                continue;
-            }
-            _ => continue,
+            None if record.kind == RecordKind::State => outline.state.commit,
+            None => continue,
         };
         while let Some(entry) = pending.pop_front_if(|entry| entry.index <= committed) {
             if entry.index >= next {

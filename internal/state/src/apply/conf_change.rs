@@ -111,19 +111,27 @@ pub fn check(cluster: &Cluster, change: &ConfChange) -> Result<(), Status> {
     Ok(())
 }
 
-/// The member list after the conf changes among `entries`. `was_accepted` decides on learners whose entries carry no limit.
+/// The member list after the conf changes among `entries`.
+///
+/// `was_accepted` decides on learners whose entries carry no limit. Without it, `cluster` may be incomplete: all learners
+/// and all removals are then accepted.
 pub fn preview(
     mut cluster: Cluster,
     entries: &[Entry],
-    was_accepted: impl Fn(u64) -> bool,
+    was_accepted: Option<&dyn Fn(u64) -> bool>,
 ) -> Cluster {
     cluster.max_learners = usize::MAX;
     for (_, change) in changes(entries) {
-        let is_rejected =
-            adds_learner(&change) && limit(&change).is_none() && !was_accepted(change.node_id);
-        if !is_rejected && check(&cluster, &change).is_ok() {
-            // `check` has validated it.
-            drop(cluster.apply(&change));
+        let is_rejected = was_accepted.is_some_and(|was_accepted| {
+            adds_learner(&change) && limit(&change).is_none() && !was_accepted(change.node_id)
+                || check(&cluster, &change).is_err()
+        });
+        // The entry that added a removed member may have been purged.
+        if !is_rejected
+            && cluster.apply(&change).is_err()
+            && change.r#type() == ConfChangeType::ConfChangeRemoveNode
+        {
+            cluster.restore_removed(change.node_id);
         }
     }
     cluster

@@ -8,18 +8,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use varve_proto::raftpb::{ConfChange, ConfState, Entry, SnapshotMetadata};
 use varve_raftnode::membership::{Attributes, Cluster, Member, MembershipChange};
 use varve_v2store::Store as V2Store;
+use varve_wal::outline::FIRST_TERM;
 
 use super::conf_change::{self, conf_state, describe, has_listed};
 use super::stored_cluster::{RowChange, Rows};
 use crate::error::StartError;
 use crate::log_check::allows_fork;
-use crate::new_cluster::FIRST_TERM;
 
 const ADVICE: &str = "check that the WAL and the database belong together. Then run `varveutl repair-members --data-dir \
     DATA_DIR`, which shows both lists, and repeat it with --keep for the one that has the cluster's real members";
 
 /// The membership that a state machine starts with.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Membership {
     /// The member list at the database's index. Raft's configuration must equal it.
     pub cluster: Cluster,
@@ -341,16 +341,29 @@ impl Membership {
         } else {
             Cluster::from_v2(v2, 0, 0)?
         };
-        Ok(Self {
-            cluster: list(&conf_state(&cluster), &[&cluster]),
+        let cluster = list(&conf_state(&cluster), &[&cluster]);
+        Ok(Self::uncorrected(cluster, rows.is_authoritative))
+    }
+
+    /// A membership that only serves to replay the entries of `records` into the v2 store.
+    pub(crate) fn for_v2_replay(records: Records) -> Self {
+        Self {
+            replayed: records.replayed.effects,
+            ..Self::uncorrected(records.logged, true)
+        }
+    }
+
+    fn uncorrected(cluster: Cluster, rows_are_authoritative: bool) -> Self {
+        Self {
+            cluster,
             replayed: BTreeMap::new(),
             corrections: Vec::new(),
             snapshot_is_mixed: false,
             may_have_forked: false,
             adds_voters: false,
             disputed: None,
-            rows_are_authoritative: rows.is_authoritative,
-        })
+            rows_are_authoritative,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Requests of the v2 API in the log: what they do to the store.
 //!
 //! Source: etcd 3.4 `etcdserver/apply_v2.go`.
-use varve_proto::raftpb::Entry;
+use varve_proto::raftpb::{Entry, EntryType};
 use varve_raftnode::membership::Attributes;
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_v2store::{Request, Store, Time};
@@ -9,6 +9,7 @@ use varve_v2store::{Request, Store, Time};
 use super::compat::{Minor, minor};
 use super::entry::{self, normal_data};
 use super::outcome::Applied;
+use super::request::is_put;
 use super::state::Applier;
 use super::v2_store::has_user_data;
 
@@ -80,6 +81,21 @@ pub fn has_v2_keys_after(mut v2: Store, log: &Bootstrapped) -> bool {
     has_user_data(&v2)
 }
 
+/// Whether `entry` can change the v2 store, which also records the members and the cluster version.
+pub fn changes_v2(entry: &Entry) -> bool {
+    let Some(data) = normal_data(entry) else {
+        return entry.r#type() != EntryType::EntryNormal;
+    };
+    !is_put(data)
+        && match entry::v3(data).map(|asked| asked.request) {
+            Ok(entry::Request::Other(other)) => {
+                other.v2.is_some() || Applier::is_membership(&other)
+            }
+            Ok(_) => false,
+            Err(_) => entry::header(data).is_none(),
+        }
+}
+
 /// The highest cluster version that the entries after `applied` set.
 pub fn highest_version_after(log: &Bootstrapped, applied: u64) -> Option<Minor> {
     let entries = log.entries_where(|entry| entry.index > applied && version_in(entry).is_some());
@@ -87,7 +103,7 @@ pub fn highest_version_after(log: &Bootstrapped, applied: u64) -> Option<Minor> 
 }
 
 /// The cluster version that `entry` sets, as a v2 or a v3 request.
-pub(crate) fn version_in(entry: &Entry) -> Option<Minor> {
+fn version_in(entry: &Entry) -> Option<Minor> {
     if let Some(request) = request_in(entry) {
         let is_version = OwnWrite::of(&request) == Some(OwnWrite::Version);
         return minor(request.value.to_str().filter(|_| is_version)?);

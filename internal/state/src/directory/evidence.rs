@@ -1,7 +1,6 @@
 //! What a member's files show, and whether they belong together (`docs/adr/0023-recovery.md`).
 //!
 //! Startup, `varve preflight`, `varveutl verify` and `varveutl repair` all act on one [`Examination`].
-pub mod contents;
 mod examination;
 mod files;
 pub(crate) mod fingerprint;
@@ -9,7 +8,6 @@ mod journal;
 mod local;
 mod pairing;
 mod stored;
-mod trial;
 mod wal_scan;
 
 pub use examination::Examination;
@@ -18,7 +16,7 @@ pub use files::{Files, identify};
 pub use fingerprint::Fingerprint;
 pub use journal::{Damage, Image, Journal, Owner, Repaired};
 pub use local::{Db, Finding, Local, Log, Restore};
-pub use pairing::{Pairing, check_pairing};
+pub use pairing::Pairing;
 pub use stored::StoredState;
-pub(crate) use stored::{number, salvage, strictly};
-pub use wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap, follow};
+pub(crate) use stored::{applied_term, number, salvage, strictly};
+pub use wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};

@@ -26,7 +26,7 @@ mod stored;
 pub use analysis::{Analysis, Inputs};
 pub use deleted::{Deleted, deleted_keys};
 pub use error::Error;
-pub use log::{Log, Logged, Outline, Segments};
+pub use log::{Log, Logged, Segments};
 pub use outcome::{Change, Guess, Outcome, Outcomes, Status};
 pub use roll_forward::{RollForward, RolledForward};
 pub use scratch::Scratch;

@@ -7,21 +7,16 @@ use std::sync::Arc;
 use varve_backend::{Backend, BackendOptions, Engine};
 use varve_mvcc::Store;
 use varve_proto::etcdserverpb::AlarmType;
-use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_v2store::Store as V2Store;
 
 use super::report::Recency;
 use super::source::Source;
-use crate::apply::Applier;
 use crate::apply::compat::check_cluster_version;
 use crate::apply::conf_change::{learner_count, promoted};
 use crate::apply::downgrade::Downgrade;
-use crate::apply::reconcile::Records;
-use crate::apply::stored_cluster::{self, Rows};
-use crate::directory::replay::offline::{apply_entry, offline_applier, open_store};
+use crate::directory::replay::offline::{apply_entries, offline_applier, open_store};
 use crate::error::StartError;
-use crate::new_cluster::FIRST_TERM;
 
 pub(super) struct Replayed {
     pub(super) store: Store,
@@ -39,40 +34,31 @@ pub(super) fn replay(
     committed_only: bool,
 ) -> Result<Replayed, StartError> {
     let store = open_store(Backend::open(engine, backend)?, true)?;
-    let v2 = initial_v2(source, &store)?;
-    let count_to = |index| source.entries.partition_point(|entry| entry.index <= index);
-    let (committed, tail) = source.entries.split_at(count_to(source.commit));
-    let (in_database, unapplied) = committed.split_at(count_to(source.applied.0));
+    let count = source
+        .entries
+        .partition_point(|entry| entry.index <= source.commit);
+    let (committed, tail) = source.entries.split_at(count);
     let mut warnings = source.warnings.clone();
-    let records = Records::new(
-        Rows::of_store(&store, 0, 0)?,
-        &source.snapshot.metadata,
-        &v2,
-        in_database,
-    )?;
-    check_files_match(source, &records, &store, in_database.last())?;
     // The new cluster has other members. A learner only has to be right if it is the standby or becomes a voter.
     let accepted: Vec<_> = promoted(&source.entries)
         .chain([source.member_id])
         .collect();
     let verdicts =
         move |_, id, cluster: &Cluster| accepted.contains(&id) || learner_count(cluster) == 0;
-    let members = records.resolve_for_new_cluster();
     let mut applier = offline_applier(
         store.clone(),
         source.database.clone(),
-        v2,
+        source.v2.clone(),
         source.applied.0,
-        records.into_membership(&members),
+        source.membership.clone(),
         Box::new(verdicts),
     )?;
 
-    // These rebuild the v2 store, which is not in the database.
-    apply(&mut applier, in_database)?;
-    apply(&mut applier, unapplied)?;
+    // Those that the database already has rebuild the v2 store.
+    apply_entries(&mut applier, committed)?;
     let committed_revision = store.revision();
     if !committed_only {
-        apply(&mut applier, tail)?;
+        apply_entries(&mut applier, tail)?;
     } else if !tail.is_empty() {
         warnings.push(format!("left out {} entries that are not known to be committed, but may have been acknowledged", tail.len()));
     }
@@ -118,52 +104,5 @@ pub(super) fn replay(
         v2,
         member: member.unwrap_or_default(),
         recency,
-    })
-}
-
-/// The v2 store at the Raft snapshot. Without a `.snap` file, it has only the database's members.
-fn initial_v2(source: &Source, store: &Store) -> Result<V2Store, StartError> {
-    let invalid = |error: &dyn std::fmt::Display| {
-        StartError::Other(format!("failed to load the v2 store: {error}"))
-    };
-    let snapshot = &source.snapshot;
-    let json = snapshot.data.as_ref().filter(|json| !json.is_empty());
-    let mut v2 = match json {
-        Some(json) => V2Store::from_json(json).map_err(|error| invalid(&error))?,
-        None => V2Store::new(),
-    };
-    let lacks_members = json.is_none() || snapshot.metadata.conf_state.voters.is_empty();
-    if snapshot.metadata.index > 0 && lacks_members {
-        stored_cluster::read(store, 0, 0)?
-            .complete_v2(&mut v2)
-            .map_err(|error| invalid(&error))?;
-    }
-    Ok(v2)
-}
-
-/// Detects a WAL of another cluster, or from before a restore. `last` is its entry at the database's index.
-fn check_files_match(
-    source: &Source,
-    records: &Records,
-    store: &Store,
-    last: Option<&Entry>,
-) -> Result<(), StartError> {
-    // The entries of the first term only add members.
-    let has_unlogged_keys =
-        last.is_some_and(|entry| entry.term == FIRST_TERM) && store.revision() > 1;
-    if records.are_unrelated() || has_unlogged_keys {
-        return Err(StartError::Mismatch {
-            path: source.database.path(),
-            what: "the WAL does not belong to this database; check --source-wal-dir".to_owned(),
-        });
-    }
-    Ok(())
-}
-
-fn apply(applier: &mut Applier, entries: &[Entry]) -> Result<(), StartError> {
-    entries.iter().try_for_each(|entry| {
-        apply_entry(applier, entry).map_err(|error| {
-            StartError::Other(format!("failed to apply entry {}: {error}", entry.index))
-        })
     })
 }

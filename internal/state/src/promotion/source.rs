@@ -1,21 +1,18 @@
-//! Finds the database and the entries that a start of the standby would use, without changing its files.
+//! Locks a standby, and keeps the parts of its [`Plan`] that a promotion replays.
 use std::sync::Arc;
 use std::time::Duration;
 
 use varve_backend::{Engine, ErrorKind};
-use varve_proto::raftpb::{Entry, Snapshot};
-use varve_proto::walpb;
-use varve_raftnode::Error as LogError;
+use varve_proto::raftpb::Entry;
+use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
-use varve_wal::{SegmentSalvage, Wal, WalOptions};
 
-use crate::database::{Database, EngineOptions, consistent_index};
-use crate::directory::evidence::{Journal, check_pairing};
+use crate::apply::reconcile::Membership;
+use crate::database::{Database, EngineOptions};
+use crate::directory::evidence::{Files, Journal};
 use crate::directory::layout::{DataDir, unusable};
-use crate::directory::read_only::ReadOnlyFs;
-use crate::engine_kind::EngineKind;
+use crate::directory::plan::{Plan, check_pages};
 use crate::error::StartError;
-use crate::stored_log::{applied_term, open_wal};
 
 #[derive(Debug)]
 pub(super) struct Source {
@@ -28,8 +25,9 @@ pub(super) struct Source {
     pub(super) applied: (u64, u64),
     /// The last index that is known to be committed.
     pub(super) commit: u64,
-    /// The Raft snapshot, which is empty if the log starts at index 1.
-    pub(super) snapshot: Snapshot,
+    /// The v2 store at the Raft snapshot.
+    pub(super) v2: V2Store,
+    pub(super) membership: Membership,
     /// The entries after the snapshot.
     pub(super) entries: Vec<Entry>,
     pub(super) warnings: Vec<String>,
@@ -53,60 +51,42 @@ impl Source {
             )));
         }
 
-        let dry_run = ReadOnlyFs::dry_run(fs.clone(), &dir.snap).map_err(unusable(&dir.snap))?;
-        let options = WalOptions {
-            prefill: false,
-            inline_pipeline: true,
-            ..WalOptions::default()
+        let files = Files {
+            options: database.options.clone(),
+            ..Files::new(fs.clone(), dir.clone())
         };
-        let mut log = open_wal(&dry_run, dir, &database, &*own, options)?;
-        let engine = newest_database(&dry_run, dir, &database, &own, log.snapshot_index)?;
-        check_pairing(&dry_run, dir, &*engine, &log)?;
-        let applied = (
-            consistent_index(&*engine)?.max(log.snapshot_index),
-            applied_term(&*engine)?.max(log.snapshot_term()),
-        );
-        let mut last_index = log.last_index();
-        database.check_unused_file(&*own, last_index.max(applied.0))?;
-        if log.lacks_entry(applied.0, applied.1) {
-            // A later leader may have replaced the uncommitted end of such a WAL.
-            last_index = log.commit_index();
+        let plan = Plan::read(&files, Some(Arc::clone(&own)))?;
+        if let Some(path) = plan.btree_file() {
+            check_pages(&plan.database, &path)?;
+        }
+        if plan.seems_unrelated {
+            return Err(StartError::Mismatch {
+                path: database.path(),
+                what: "the WAL does not belong to this database; check --source-wal-dir".to_owned(),
+            });
+        }
+        let Plan { boot, records, .. } = plan;
+        if let Some(last) = plan.shortened_to {
             warnings.push(format!(
-                "the WAL in {} is older than the database, so any v3 write after index {} and any v2 write after index {last_index} is missing",
-                dir.wal.display(), applied.0
+                "the WAL in {} is older than the database, so any v3 write after index {} and any v2 write after index {last} is missing",
+                dir.wal.display(), plan.applied
             ));
         }
-        let (cluster_id, member_id) = (log.cluster_id, log.node_id);
-        let commit = log.commit_index().max(applied.0);
-        let snapshot = log.snapshot.take().unwrap_or_default();
-        drop(log);
-
-        let start = walpb::Snapshot {
-            index: snapshot.metadata.index,
-            term: snapshot.metadata.term,
-            conf_state: None,
-        };
-        let wal = Wal::open_read_only(&dry_run, &dir.wal, &start).map_err(LogError::from)?;
-        if let Some((_, path)) = wal.segments().last() {
-            let mut records = SegmentSalvage::open(fs, path).map_err(LogError::from)?;
-            if let Some(gap) = records.find_map(Result::err) {
-                warnings.push(format!(
-                    "{} is torn at offset {}, as after a power failure; that record and {} readable ones after it are left out",
-                    path.display(), gap.bytes.start, records.flatten().count()
-                ));
-            }
-        }
-        let mut entries = wal.read_all().map_err(LogError::from)?.entries;
-        entries.retain(|entry| entry.index <= last_index);
+        warnings.extend(boot.torn_tail.as_ref().map(ToString::to_string));
+        let members = records.resolve_for_new_cluster();
+        let mut membership = records.into_membership(&members);
+        // The copy's fingerprint must not name the old cluster.
+        membership.cluster.cluster_id = 0;
         Ok(Self {
             database,
-            engine,
-            cluster_id,
-            member_id,
-            applied,
-            commit,
-            snapshot,
-            entries,
+            engine: plan.engine,
+            cluster_id: boot.cluster_id,
+            member_id: boot.node_id,
+            applied: (plan.applied, plan.applied_term),
+            commit: boot.commit_index(),
+            v2: plan.v2,
+            membership,
+            entries: boot.entries_where(|_| true),
             warnings,
             _lock: own,
         })
@@ -126,48 +106,6 @@ fn lock(database: &Database) -> Result<Arc<dyn Engine>, StartError> {
             what: "the database is missing".to_owned(),
         }),
     }
-}
-
-/// Returns the database that contains the Raft snapshot at `snapshot_index`.
-fn newest_database(
-    dry_run: &DynFs,
-    dir: &DataDir,
-    database: &Database,
-    own: &Arc<dyn Engine>,
-    snapshot_index: u64,
-) -> Result<Arc<dyn Engine>, StartError> {
-    // A file that etcd wrote has no checksums, and a scan could miss rows in a broken tree.
-    let check = |path: &std::path::Path| {
-        let unlocked = Database {
-            fs: dry_run.clone(),
-            ..database.clone()
-        };
-        let first = unlocked
-            .open_read_only(path)?
-            .check()
-            .errors
-            .into_iter()
-            .next();
-        first.map_or(Ok(()), |error| Err(StartError::from(error)))
-    };
-    let index = consistent_index(&**own)?;
-    let received = dir.received_db(snapshot_index);
-    if index < snapshot_index && dry_run.exists(&received).map_err(unusable(&received))? {
-        check(&received)?;
-        return Ok(Arc::new(database.open_read_only(&received)?));
-    }
-    if index < snapshot_index {
-        return Err(StartError::DatabaseBehind {
-            path: database.path(),
-            what: format!(
-                "the database is at raft index {index}, but the WAL continues a snapshot at {snapshot_index}"
-            ),
-        });
-    }
-    if database.kind == EngineKind::Btree {
-        check(&database.path())?;
-    }
-    Ok(Arc::clone(own))
 }
 
 /// Fails if the server's repair journal shows that intact files cannot be trusted. Otherwise it may return a warning.

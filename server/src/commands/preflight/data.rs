@@ -57,12 +57,8 @@ fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartErro
     }
     let found = run_with_retries(config, &dir, report)?;
     report.ok(format!(
-        "member {:x} of cluster {:x} would start as etcd {} (database at index {}, WAL at {})",
-        found.cluster.local_id,
-        found.cluster.cluster_id,
-        config.compat,
-        found.applied_index,
-        found.last_index
+        "member {:x} of cluster {:x} would start as etcd {} ({})",
+        found.cluster.local_id, found.cluster.cluster_id, config.compat, found.summary
     ));
     if let Some(version) = found.cluster.version() {
         releases::check_directory(version, report);

@@ -253,12 +253,13 @@ fn an_examination_keeps_no_request() {
     // Without the `.snap` files, the log is read from its beginning.
     fs.remove_dir_all(&files.dir.snap).unwrap();
     fs.create_dir_all(&files.dir.snap, 0o700).unwrap();
-    let boot = varve_raftnode::open_outline(
+    let boot = varve_raftnode::open_filtered(
         &files.fs,
         &files.dir.wal,
         &files.dir.snap,
         files.wal,
-        |_| false,
+        &|_| false,
+        Some(|entry| entry.r#type != 0),
     )
     .unwrap();
     let kept = boot.entries_where(|entry| entry.data.is_some());

@@ -1,4 +1,4 @@
-use varve_proto::raftpb::ConfState;
+use varve_proto::raftpb::{ConfState, HardState};
 use varve_vfs::SimFs;
 use varve_wal::{Appender, WalOptions};
 

@@ -80,7 +80,7 @@ fn grown(learners: &[u64]) -> Vec<Entry> {
 fn a_preview_adds_a_learner_without_a_limit_only_if_it_is_known() {
     let log = grown(&[2, 3]);
     let after = |known: u64| {
-        let cluster = conf_change::preview(Cluster::new(0, 1), &log[..4], |id| id == known);
+        let cluster = conf_change::preview(Cluster::new(0, 1), &log[..4], Some(&|id| id == known));
         let state = conf_state(&cluster);
         (state.voters, state.learners)
     };

@@ -11,7 +11,7 @@ use super::journal::Journal;
 use super::local::{Db, Local, Log, Restore};
 use super::pairing::Pairing;
 use super::stored::{StoredState, strictly};
-use super::wal_scan::{Depth, LogScan, Origin, follow};
+use super::wal_scan::{Depth, LogScan, Origin};
 use crate::database::Database;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
@@ -56,7 +56,7 @@ impl Examination {
     /// The membership after all committed entries. It ignores the learner limit.
     pub fn members(&self) -> Cluster {
         let (index, members) = self.target.clone();
-        follow(members, &self.scan.changes, index..self.commit)
+        self.scan.members_after(members, index..self.commit)
     }
 
     /// Whether replaying the WAL is proven to reproduce the database.
@@ -149,7 +149,7 @@ impl Files {
         if is_given_up {
             (stored, applied) = (StoredState::absent(), 0);
         }
-        let (boot, log_error) = match has_wal.then(|| self.read_log()) {
+        let (boot, log_error) = match has_wal.then(|| self.dry_run()?.lock_log()) {
             Some(Err(error)) if error.is_log_damage() => (None, Some(error)),
             opened => (opened.transpose()?, None),
         };
@@ -239,13 +239,6 @@ impl Files {
             target,
         })
     }
-
-    /// Opens the WAL at its newest snapshot record, as a repair would.
-    fn read_log(&self) -> Result<Bootstrapped, StartError> {
-        let (Self { fs, dir, .. }, options) = (self.dry_run()?, self.brief_wal_options());
-        let opened = varve_raftnode::open_outline(&fs, &dir.wal, &dir.snap, options, |_| true);
-        Ok(opened?)
-    }
 }
 
 /// `restored_at` is the index of the restore's `.snap` file.
@@ -275,7 +268,7 @@ fn rebuild_target(
         .and_then(|json| Cluster::from_v2(&varve_v2store::Store::from_json(json).ok()?, 0, 0).ok());
     let members = in_file.unwrap_or_else(|| {
         // The WAL's record has only IDs.
-        let logged = follow(Cluster::new(0, 0), &scan.changes, 0..snapshot_index);
+        let logged = scan.members_after(Cluster::new(0, 0), 0..snapshot_index);
         let mut members = Cluster::new(0, 0);
         logged.removed().for_each(|id| members.restore_removed(id));
         let state = &snapshot.metadata.conf_state;

@@ -4,6 +4,7 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use varve_raftnode::Bootstrapped;
 use varve_snap::SnapName;
 use varve_vfs::{DynFs, FileStat, OpenOptions};
 use varve_wal::WalOptions;
@@ -78,6 +79,21 @@ impl Files {
 
     pub fn has_wal(&self) -> Result<bool, StartError> {
         Ok(varve_raftnode::has_wal(&self.fs, &self.dir.wal)?)
+    }
+
+    /// Opens and locks the WAL at its newest snapshot record, whether or not the `.snap` file exists. The lock keeps
+    /// another process from starting on this directory. The entries have no data.
+    pub fn lock_log(&self) -> Result<Bootstrapped, StartError> {
+        let (dir, options) = (&self.dir, self.brief_wal_options());
+        let opened = varve_raftnode::open_filtered(
+            &self.fs,
+            &dir.wal,
+            &dir.snap,
+            options,
+            &|_| true,
+            Some(|_| false),
+        );
+        Ok(opened?)
     }
 
     pub fn scan(&self, depth: Depth) -> Result<LogScan, StartError> {

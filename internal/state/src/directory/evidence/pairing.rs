@@ -223,14 +223,3 @@ fn contradicts_identity(
     }
     Ok(restored.contains(&cluster_id) && !restored.contains(&wal.cluster_id))
 }
-
-/// [`Pairing::check`] with the database's own fingerprint.
-pub fn check_pairing(
-    fs: &DynFs,
-    dir: &DataDir,
-    engine: &dyn Engine,
-    boot: &Bootstrapped,
-) -> Result<(), StartError> {
-    let fingerprint = Fingerprint::read(&*engine.snapshot()?)?;
-    Pairing::check((fs, dir), engine, fingerprint, boot)
-}

@@ -17,7 +17,6 @@ use crate::database::{Database, consistent_index};
 use crate::directory::read_only::ReadOnlyFs;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
-use crate::stored_log::applied_term;
 
 #[derive(Debug, Default)]
 pub struct StoredState {
@@ -106,6 +105,16 @@ impl StoredState {
             }
         });
     }
+}
+
+/// The term of the last applied entry, or 0 if the database does not record it.
+pub(crate) fn applied_term(engine: &dyn Engine) -> Result<u64, StartError> {
+    let term = engine
+        .snapshot()?
+        .get(schema::META, schema::META_TERM.as_bytes())?;
+    Ok(term
+        .and_then(|term| term[..].try_into().ok())
+        .map_or(0, u64::from_be_bytes))
 }
 
 /// See [`ReadOnlyFs::strictly`]. A custom engine is never salvaged, and may write when it opens.

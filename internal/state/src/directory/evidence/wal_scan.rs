@@ -1,6 +1,7 @@
 //! Reads what it can from a WAL, and compares logs by content.
 //!
 //! Clones and restores share IDs, indexes and terms, so the comparison uses the archive's fingerprints ([`Position`]).
+use std::ops::Range;
 use std::path::Path;
 
 use bytes::Bytes;
@@ -9,13 +10,12 @@ use varve_archive::Position;
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
-use varve_proto::walpb;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
-use varve_wal::{Record, RecordKind, Wal};
+pub use varve_wal::outline::FIRST_TERM;
+use varve_wal::outline::{Added, Outline};
 
-/// A restore writes its snapshot in this term. Every leader has a later one.
-pub const FIRST_TERM: u64 = 1;
+use crate::apply::conf_change::preview;
 
 /// How much of a WAL to read and keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,6 +26,11 @@ pub enum Depth {
     Snapshots,
     /// Keeps each entry's position, and the conf changes.
     Fingerprints,
+    /// The same, but stops at this entry, or once the entries no longer begin at index 1.
+    Prefix {
+        index: u64,
+        term: u64,
+    },
     Entries,
 }
 
@@ -50,8 +55,7 @@ pub struct LogScan {
     pub entries: Vec<Entry>,
     /// The conf changes in that run.
     pub changes: Vec<Entry>,
-    /// The index of each snapshot record.
-    snapshots: Vec<u64>,
+    last_snapshot: u64,
     /// The index of the snapshot record that a restore wrote.
     pub restored_at: Option<u64>,
     /// Whether it has a snapshot without voters, which etcd writes if the database already had the initial members.
@@ -79,21 +83,33 @@ impl LogScan {
     /// An I/O error, which says nothing about the WAL's contents.
     pub fn read(fs: &DynFs, dir: &Path, depth: Depth) -> Result<Self, varve_wal::Error> {
         let mut scan = Self::default();
-        let mut read = || {
-            for record in Wal::open_all_read_only(fs, dir)?.records()? {
-                scan.add(record?, depth);
-                if depth == Depth::Beginning && scan.has_run {
-                    break;
+        let outline = Outline::scan(fs, dir, |outline, added| {
+            scan.keep(added, depth);
+            match depth {
+                Depth::Beginning => outline.has_run,
+                Depth::Prefix { index, term } => {
+                    outline.run().start > 1 || outline.term_at(index) == Some(term)
                 }
+                _ => false,
             }
-            Ok(())
-        };
-        match read() {
-            Err(error @ (varve_wal::Error::Io { .. } | varve_wal::Error::IoAt { .. })) => {
-                Err(error)
-            }
-            _ => Ok(scan),
-        }
+        })?;
+        let taken = || outline.snapshots.iter().filter(|it| it.index > 0);
+        let mut states = taken().flat_map(|it| &it.conf_state);
+        Ok(Self {
+            last_snapshot: outline
+                .valid_snapshots()
+                .map(|it| it.index)
+                .fold(0, u64::max),
+            restored_at: outline.restored_at(),
+            began_over_data: states.any(|state| state.voters.is_empty()),
+            needs_snap_file: taken()
+                .next_back()
+                .is_some_and(|it| it.conf_state.is_none()),
+            has_run: outline.has_run,
+            hard_state: outline.state,
+            metadata: outline.has_metadata.then_some(outline.metadata),
+            ..scan
+        })
     }
 
     pub fn origin(&self) -> Origin {
@@ -112,9 +128,7 @@ impl LogScan {
 
     /// The index of the last snapshot record that has taken effect, or 0.
     pub fn last_snapshot(&self) -> u64 {
-        let records = self.snapshots.iter().copied();
-        let committed = records.filter(|index| *index <= self.hard_state.commit);
-        committed.max().unwrap_or_default()
+        self.last_snapshot
     }
 
     pub fn last_index(&self) -> u64 {
@@ -173,79 +187,34 @@ impl LogScan {
         })
     }
 
-    fn add(&mut self, record: Record, depth: Depth) -> Option<()> {
-        match record.kind {
-            RecordKind::Metadata => self.metadata = Metadata::decode(record.data).ok(),
-            RecordKind::State => self.hard_state = HardState::decode(record.data).ok()?,
-            RecordKind::Entry => {
-                let entry = Entry::decode(record.data).ok()?;
-                self.has_run |= entry.term > FIRST_TERM;
-                if depth == Depth::Snapshots {
-                    return None;
-                }
-                let previous = self.position(entry.index.saturating_sub(1));
-                self.truncate(previous.map_or(0, |previous| previous + 1));
-                if entry.r#type() != EntryType::EntryNormal {
-                    // The entry shares a large buffer with its neighbors.
-                    let data = entry.data.as_deref().map(Bytes::copy_from_slice);
-                    self.changes.push(Entry { data, ..entry });
-                }
-                let previous = self.marks.last().copied().unwrap_or_default();
-                self.marks
-                    .push(previous.after(std::slice::from_ref(&entry), 0));
-                self.entries
-                    .extend((depth == Depth::Entries).then_some(entry));
-            }
-            RecordKind::Snapshot => {
-                let snapshot = walpb::Snapshot::decode(record.data).ok()?;
-                self.snapshots.push(snapshot.index);
-                if snapshot.term == FIRST_TERM {
-                    self.restored_at = Some(snapshot.index);
-                }
-                self.has_run |= snapshot.term > FIRST_TERM;
-                let state = snapshot.conf_state.as_ref();
-                self.needs_snap_file = snapshot.index > 0 && state.is_none();
-                self.began_over_data |=
-                    snapshot.index > 0 && state.is_some_and(|state| state.voters.is_empty());
-                // A snapshot from the leader supersedes entries that were never committed.
-                let covered = self.marks.partition_point(|m| m.index <= snapshot.index);
-                if self.marks[..covered]
-                    .last()
-                    .is_some_and(|last| (last.index, last.term) != (snapshot.index, snapshot.term))
-                {
-                    self.truncate(0);
-                }
-            }
-            RecordKind::Crc => {}
-        }
-        Some(())
+    /// The members after the conf changes that follow `indexes.start`, up to and including `indexes.end`. It ignores the
+    /// learner limit, so the result is only good for finding peers.
+    pub(super) fn members_after(&self, members: Cluster, indexes: Range<u64>) -> Cluster {
+        let count = |index| self.changes.partition_point(|entry| entry.index <= index);
+        let changes = self.changes.get(count(indexes.start)..count(indexes.end));
+        preview(members, changes.unwrap_or_default(), None)
     }
 
-    fn truncate(&mut self, len: usize) {
-        self.marks.truncate(len);
-        self.entries.truncate(len);
-        let last = self.marks.last().map_or(0, |mark| mark.index);
-        self.changes
-            .truncate(self.changes.partition_point(|change| change.index <= last));
-    }
-}
-
-/// Applies the conf changes after `indexes.start`, up to and including `indexes.end`. It ignores the learner limit,
-/// so the result is exact only for the initial members, and otherwise only good for finding peers.
-pub fn follow(mut members: Cluster, entries: &[Entry], indexes: std::ops::Range<u64>) -> Cluster {
-    members.max_learners = usize::MAX;
-    let changes = entries
-        .iter()
-        .filter(|entry| indexes.start < entry.index && entry.index <= indexes.end)
-        .filter(|entry| entry.r#type() == EntryType::EntryConfChange)
-        .filter_map(|entry| ConfChange::decode(entry.data.clone()?).ok());
-    for change in changes {
-        // The entry that added a removed member may have been purged.
-        if members.apply(&change).is_err()
-            && change.r#type() == ConfChangeType::ConfChangeRemoveNode
-        {
-            members.restore_removed(change.node_id);
+    fn keep(&mut self, added: Added, depth: Depth) {
+        while self.marks.pop_if(|old| added.discards(old.index)).is_some() {}
+        while self
+            .changes
+            .pop_if(|old| added.discards(old.index))
+            .is_some()
+        {}
+        self.entries.truncate(self.marks.len());
+        let Some(entry) = added.entry.filter(|_| depth != Depth::Snapshots) else {
+            return;
+        };
+        if entry.r#type() != EntryType::EntryNormal {
+            // The entry shares a large buffer with its neighbors.
+            let data = entry.data.as_deref().map(Bytes::copy_from_slice);
+            self.changes.push(Entry { data, ..entry });
         }
+        let previous = self.marks.last().copied().unwrap_or_default();
+        self.marks
+            .push(previous.after(std::slice::from_ref(&entry), 0));
+        self.entries
+            .extend((depth == Depth::Entries).then_some(entry));
     }
-    members
 }

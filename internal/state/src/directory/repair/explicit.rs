@@ -6,6 +6,7 @@ use crate::directory::evidence::{
     Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Owner, Pairing,
     StoredState, snapshot_files,
 };
+use crate::directory::plan;
 use crate::directory::read_only::ReadOnlyFs;
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
@@ -61,7 +62,14 @@ impl Files {
             problem = Some("a repair was interrupted".to_owned());
             Remedy::Finish
         } else {
-            match problem.is_none().then(|| self.trial_start(&found)) {
+            let admit = || {
+                let start = plan::Plan::read(self, None)?;
+                if let Some(path) = &start.received {
+                    plan::check_pages(&start.database, path)?;
+                }
+                start.admit(start.default_policy()?)
+            };
+            match problem.is_none().then(admit) {
                 Some(Err(error @ StartError::DataDir { .. })) => return Err(error),
                 Some(Err(error)) => {
                     is_unusable = !matches!(error, StartError::Unrecovered { .. })

@@ -20,14 +20,6 @@ impl Files {
         journal.write(&self.fs, &self.dir)
     }
 
-    /// Opens and locks the WAL at its newest snapshot record, whether or not the `.snap` file exists. The lock keeps
-    /// another process from starting on this directory.
-    pub fn lock_log(&self) -> Result<Bootstrapped, StartError> {
-        let (dir, options) = (&self.dir, self.brief_wal_options());
-        let opened = varve_raftnode::open_outline(&self.fs, &dir.wal, &dir.snap, options, |_| true);
-        Ok(opened?)
-    }
-
     pub fn image_path(&self, image: &Image) -> PathBuf {
         match image.snapshot {
             Some(_) => self.dir.received_db(image.index),

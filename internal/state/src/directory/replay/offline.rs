@@ -37,6 +37,14 @@ pub(crate) fn apply_entry(applier: &mut Applier, entry: &Entry) -> Result<(), Fa
     applier.apply(std::slice::from_ref(entry), &mut NoRaft)
 }
 
+pub(crate) fn apply_entries(applier: &mut Applier, entries: &[Entry]) -> Result<(), StartError> {
+    entries.iter().try_for_each(|entry| {
+        apply_entry(applier, entry).map_err(|error| {
+            StartError::Other(format!("failed to apply entry {}: {error}", entry.index))
+        })
+    })
+}
+
 /// With `manual`, the store has no thread, and the caller runs its compactions, which record no hashes.
 pub(crate) fn open_store(backend: Backend, manual: bool) -> Result<Store, StartError> {
     let options = StoreOptions {

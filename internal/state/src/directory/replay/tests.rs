@@ -15,6 +15,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType, HardState};
 use varve_proto::walpb::Snapshot;
 use varve_vfs::{CrashRule, Fault, OpenOptions, SimFs};
+use varve_wal::outline::Outline;
 use varve_wal::{Appender, Wal, WalOptions};
 
 use super::machine::{Machine, Rules};
