@@ -190,7 +190,7 @@ impl Applier {
         // The older release can neither start nor catch up from a log that holds the newer version.
         if compat::minor(version) < before.as_deref().and_then(compat::minor) {
             self.snapshot_wanted = true;
-            self.newer_version_until = entry.index.saturating_sub(1);
+            self.incompatible_until = entry.index.saturating_sub(1);
         }
         record_version(&mut self.parts.v2.write(), version)?;
         if self.updates_list(entry) {
@@ -207,6 +207,7 @@ impl Applier {
             tracing::info!(cluster_version = version, "set the cluster version");
         }
         self.set_checkpoint_persistence();
+        self.cover_v2_requests(entry);
         Ok(())
     }
 

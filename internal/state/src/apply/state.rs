@@ -77,8 +77,10 @@ pub struct Applier {
     pub applied: u64,
     /// Whether etcd or an older release could reject or misread the log since the last Raft snapshot.
     pub(super) snapshot_wanted: bool,
-    /// The last entry before the cluster version was lowered. The older release cannot apply the log up to there.
-    pub(super) newer_version_until: u64,
+    /// etcd at the cluster's version cannot apply the log up to here, because it has a newer version or v2 requests.
+    pub(super) incompatible_until: u64,
+    /// The index of the last v2 request from a client.
+    pub(super) last_v2_request: u64,
     /// Every snapshot waits until this entry has been applied.
     snapshot_from: u64,
     /// Index and term that a seeded bug has still to write.
@@ -113,7 +115,8 @@ impl Applier {
             rows_are_authoritative: false,
             learner_corrections: Vec::new(),
             snapshot_wanted: false,
-            newer_version_until: 0,
+            incompatible_until: 0,
+            last_v2_request: 0,
             snapshot_from: 0,
             index_apart: Cell::default(),
             batches: Batches::default(),
@@ -272,7 +275,7 @@ impl StateMachine for Applier {
     }
 
     fn withheld_index(&self) -> u64 {
-        self.newer_version_until
+        self.incompatible_until
             .max(self.reinterpreted.withheld_index)
     }
 

@@ -6,7 +6,7 @@ use varve_raftnode::membership::Attributes;
 use varve_raftnode::{Bootstrapped, Fatal};
 use varve_v2store::{Request, Store, Time};
 
-use super::compat::{Minor, minor};
+use super::compat::{Minor, may_serve_v2, minor};
 use super::entry::{self, normal_data};
 use super::outcome::Applied;
 use super::request::is_put;
@@ -64,11 +64,25 @@ impl Applier {
                 let now = (self.local.clock)();
                 let outcome = self.parts.v2.write().apply(request, now);
                 self.advance(entry);
+                self.last_v2_request = entry.index;
+                self.cover_v2_requests(entry);
                 Applied::V2(outcome)
             }
         };
         self.parts.waiters.complete(request.id, Ok(applied));
         Ok(())
+    }
+
+    /// etcd 3.6 and later panic at a client's v2 request, even a read, so a snapshot must replace that part of the log.
+    /// While an older member can still propose more of them, only a restart takes one.
+    pub(super) fn cover_v2_requests(&mut self, entry: &Entry) {
+        if self.last_v2_request > self.incompatible_until
+            && !self.local.compat.has_v2_api()
+            && !(self.is_new(entry.index) && may_serve_v2(self.parts.cluster.read().version()))
+        {
+            self.incompatible_until = self.last_v2_request;
+            self.request_snapshot();
+        }
     }
 }
 
