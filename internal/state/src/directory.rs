@@ -9,3 +9,4 @@ pub mod refusal;
 pub mod repair;
 pub mod replay;
 pub mod shell;
+pub mod side_file;

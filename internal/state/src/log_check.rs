@@ -2,10 +2,10 @@
 use serde::{Deserialize, Serialize};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::Bootstrapped;
-use varve_raftnode::membership::to_json;
-use varve_vfs::{DynFs, durable};
+use varve_vfs::DynFs;
 
-use crate::directory::layout::{DataDir, unusable};
+use crate::directory::layout::DataDir;
+use crate::directory::side_file::SideFile;
 use crate::error::StartError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,21 +39,16 @@ pub struct Record(
 
 impl Record {
     pub fn read(fs: &DynFs, dir: &DataDir, boot: &Bootstrapped) -> Result<Self, StartError> {
-        let (path, due) = (dir.log_check(), Self(boot.node_id, LogCheck::Due, None));
-        if !fs.exists(&path).map_err(unusable(&path))? {
-            return Ok(due);
-        }
-        let json = fs.read(&path).map_err(unusable(&path))?;
-        Ok(match serde_json::from_slice::<Self>(&json) {
-            Ok(Self(_, LogCheck::ConfirmedTo(index), _)) if index < boot.commit_index() => due,
-            Ok(record) if record.0 == boot.node_id => record,
+        let due = Self(boot.node_id, LogCheck::Due, None);
+        Ok(match SideFile::LOG_CHECK.read(fs, dir)?.found() {
+            Some(Self(_, LogCheck::ConfirmedTo(index), _)) if index < boot.commit_index() => due,
+            Some(record) if record.0 == boot.node_id => record,
             _ => due,
         })
     }
 
     pub fn write(self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let (path, json) = (dir.log_check(), to_json(&self));
-        durable::write_file(&**fs, &path, json.as_bytes(), 0o600).map_err(unusable(&path))
+        SideFile::LOG_CHECK.write(fs, dir, &self)
     }
 
     /// Without an ID, the WAL still shows the lineage, or nothing does.

@@ -79,9 +79,9 @@ pub fn membership_records(
     let snapshot = boot.snapshot.as_ref().map(|s| s.metadata.clone());
     let mut records = Records::new(rows, &snapshot.unwrap_or_default(), v2, old)?;
     records.add_later_changes(new);
-    let is_in_doubt = !records.agree()
-        || promoted(new).any(|id| !has_listed(&records.logged, id))
-        || !LogCheck::read(fs, dir, boot)?.is_confirmed();
+    let is_in_doubt = !LogCheck::read(fs, dir, boot)?.is_confirmed()
+        || !records.agree()
+        || promoted(new).any(|id| !has_listed(&records.logged, id));
     if is_in_doubt {
         // A start does not need the old segments, so their corruption only means that there is no proof.
         let (index, term) = (boot.snapshot_index, boot.snapshot_term());

@@ -1,9 +1,9 @@
 //! The file `member/join`, in which `--join` records its progress (`docs/formats/repair.md`).
 use serde::{Deserialize, Serialize};
-use varve_raftnode::membership::to_json;
 use varve_state::StartError;
-use varve_state::directory::layout::{DataDir, unusable};
-use varve_vfs::{DynFs, durable};
+use varve_state::directory::layout::DataDir;
+use varve_state::directory::side_file::SideFile;
+use varve_vfs::DynFs;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct JoinRecord {
@@ -18,26 +18,15 @@ pub(crate) struct JoinRecord {
 
 impl JoinRecord {
     pub(crate) fn read(fs: &DynFs, dir: &DataDir) -> Result<Option<Self>, StartError> {
-        let path = dir.join_record();
-        let read = || -> std::io::Result<Option<Self>> {
-            if !fs.exists(&path)? {
-                return Ok(None);
-            }
-            Ok(Some(serde_json::from_slice(&fs.read(&path)?)?))
-        };
-        read().map_err(unusable(&path))
+        Ok(SideFile::JOIN.read(fs, dir)?.found())
     }
 
     pub(crate) fn write(&self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let path = dir.join_record();
         dir.prepare(fs)?;
-        durable::write_file(&**fs, &path, to_json(self).as_bytes(), 0o600).map_err(unusable(&path))
+        SideFile::JOIN.write(fs, dir, self)
     }
 
     pub(crate) fn remove(fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let path = dir.join_record();
-        fs.remove_file(&path)
-            .and_then(|()| fs.sync_dir(&dir.member()))
-            .map_err(unusable(&path))
+        SideFile::JOIN.remove(fs, dir)
     }
 }

@@ -4,13 +4,12 @@
 //! goes on as what its directory is of, and one that joins becomes what its cluster agreed on: a cluster that
 //! was not told to be raised can always go back to the etcd that it came from.
 use varve_mvcc::schema;
-use varve_raftnode::membership::to_json;
 use varve_state::StartError;
 use varve_state::apply::compat::{Minor, minor};
 use varve_state::apply::has_v2_keys_after;
 use varve_state::directory::refusal::{Evidence, decide};
+use varve_state::directory::side_file::{Contents, SideFile};
 use varve_state::stored_release::{UNDECIDED, WITHOUT_TERM, release_for};
-use varve_vfs::durable;
 
 use super::bootstrap::Opened;
 use crate::config::{CompatVersion, Config};
@@ -94,37 +93,25 @@ fn joined_version(
     ask: &dyn Fn() -> Option<Minor>,
 ) -> Result<Joined, StartError> {
     let (fs, boot) = (&opened.plan.database.fs, &opened.plan.boot);
-    let (id, path) = (boot.node_id, opened.plan.dir.joined_version());
+    let (id, dir) = (boot.node_id, &opened.plan.dir);
     let snapshot = opened.plan.engine.snapshot()?;
     let own_row = snapshot.get(schema::MEMBERS, format!("{id:x}").as_bytes())?;
     if own_row.is_some() {
         return Ok(Joined::Irrelevant);
     }
-    let read = || -> std::io::Result<Option<(u64, Option<Minor>)>> {
-        if !fs.exists(&path)? {
-            return Ok(None);
-        }
-        Ok(Some(serde_json::from_slice(&fs.read(&path)?)?))
-    };
-    let has_joined = match read() {
-        Ok(Some((owner, Some(version)))) if owner == id && !boot.is_new => {
+    let has_joined = match SideFile::JOINED_VERSION.read::<(u64, Option<Minor>)>(fs, dir)? {
+        Contents::Found((owner, Some(version))) if owner == id && !boot.is_new => {
             return Ok(Joined::At(version));
         }
+        Contents::Lost => true,
         // Only a founding member writes the first entries itself.
-        Ok(stored) => boot.is_unfinished() || stored == Some((id, None)),
-        Err(error) => {
-            tracing::warn!(%error, path = %path.display(), "ignoring an unreadable version file");
-            true
-        }
+        stored => boot.is_unfinished() || stored.found() == Some((id, None)),
     };
     if !has_joined || !config.depends_on_compat.compat {
         return Ok(Joined::Irrelevant);
     }
     let version = ask();
-    let json = to_json(&(id, version));
-    if let Err(error) = durable::write_file(&**fs, &path, json.as_bytes(), 0o600) {
-        tracing::warn!(%error, path = %path.display(), "failed to store the cluster version");
-    }
+    SideFile::JOINED_VERSION.write(fs, dir, &(id, version))?;
     Ok(version.map_or(Joined::Unknown, Joined::At))
 }
 

@@ -1,16 +1,15 @@
 //! The file `member/repair`. It exists from a finding until the member serves again, and applies only to the WAL that
 //! it was written for.
 use std::collections::BTreeSet;
-use std::io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
 
 use serde::{Deserialize, Serialize};
 use varve_proto::raftpb::Snapshot;
-use varve_raftnode::membership::to_json;
 use varve_vfs::{DynFs, durable};
 
 use super::local::Finding;
 use super::wal_scan::LogScan;
 use crate::directory::layout::{DataDir, unusable};
+use crate::directory::side_file::{Contents, SideFile};
 use crate::error::StartError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,32 +118,17 @@ pub struct Journal {
 
 impl Journal {
     pub fn read(fs: &DynFs, dir: &DataDir) -> Result<Self, StartError> {
-        let path = dir.repair_journal();
-        let bytes = match fs.read(&path) {
-            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => {
-                return Ok(Self::default());
-            }
-            // A data directory that cannot be entered is reported when it is opened.
-            Err(_)
-                if fs
-                    .exists(&path)
-                    .is_err_and(|e| e.kind() == PermissionDenied) =>
-            {
-                return Ok(Self::default());
-            }
-            read => read.map_err(unusable(&path))?,
-        };
-        Ok(serde_json::from_slice(&bytes).unwrap_or_else(|_| Self {
-            is_corrupt: true,
-            ..Self::default()
-        }))
+        let contents = SideFile::JOURNAL.read(fs, dir)?;
+        Ok(Self {
+            is_corrupt: matches!(contents, Contents::Lost),
+            ..contents.found().unwrap_or_default()
+        })
     }
 
     pub fn write(&self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let path = dir.repair_journal();
-        durable::create_dir_all(&**fs, &dir.member(), 0o700)
-            .and_then(|()| durable::write_file(&**fs, &path, to_json(self).as_bytes(), 0o600))
-            .map_err(unusable(&path))
+        let member = dir.member();
+        durable::create_dir_all(&**fs, &member, 0o700).map_err(unusable(&member))?;
+        SideFile::JOURNAL.write(fs, dir, self)
     }
 
     /// Whether it has a finding about this WAL.

@@ -4,7 +4,7 @@ use varve_backend::Engine;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{self, Cluster};
 use varve_snap::Snapshotter;
-use varve_vfs::{DynFs, durable};
+use varve_vfs::DynFs;
 
 use super::files::{Files, snapshot_files};
 use super::fingerprint::Fingerprint;
@@ -13,6 +13,7 @@ use super::wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};
 use crate::apply::stored_cluster::Rows;
 use crate::database::consistent_index;
 use crate::directory::layout::{DataDir, unusable};
+use crate::directory::side_file::{Contents, SideFile};
 use crate::error::StartError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -138,20 +139,17 @@ impl Files {
 
     /// Records the IDs of a separate WAL in the data directory. They outlast a database that loses its fingerprint.
     pub fn record_identity(&self) -> Result<(), StartError> {
-        let (path, recorded) = (self.dir.identity(), recorded_ids(&self.fs, &self.dir)?);
-        if self.dir.wal.starts_with(self.dir.member()) {
+        let (fs, dir) = (&self.fs, &self.dir);
+        let recorded = SideFile::IDENTITY.read(fs, dir)?;
+        if dir.wal.starts_with(dir.member()) {
             return match recorded {
-                Some(_) => self.fs.remove_file(&path).map_err(unusable(&path)),
-                None => Ok(()),
+                Contents::Absent => Ok(()),
+                _ => SideFile::IDENTITY.remove(fs, dir),
             };
         }
         let wal = self.scan(Depth::Beginning)?.metadata;
         match wal.map(|wal| [wal.cluster_id, wal.node_id]) {
-            Some(ids @ [cluster_id, member_id]) if recorded != Some(ids) => {
-                let text = format!("[{cluster_id},{member_id}]");
-                durable::write_file(&*self.fs, &path, text.as_bytes(), 0o600)
-                    .map_err(unusable(&path))
-            }
+            Some(ids) if recorded.found() != Some(ids) => SideFile::IDENTITY.write(fs, dir, &ids),
             _ => Ok(()),
         }
     }
@@ -181,11 +179,7 @@ impl Files {
 
 /// The cluster ID and the member ID at the last start with a separate WAL.
 fn recorded_ids(fs: &DynFs, dir: &DataDir) -> Result<Option<[u64; 2]>, StartError> {
-    let path = dir.identity();
-    if !fs.exists(&path).map_err(unusable(&path))? {
-        return Ok(None);
-    }
-    Ok(serde_json::from_slice(&fs.read(&path).map_err(unusable(&path))?).ok())
+    Ok(SideFile::IDENTITY.read(fs, dir)?.found())
 }
 
 /// Whether the database confirms the recorded IDs and not the WAL's. The record alone proves nothing, because it stays
