@@ -147,9 +147,11 @@ async fn join(config: &Config, client: &PeerClient) -> Result<FirstStart, StartE
     let local = described(config).map_err(StartError::Other)?;
     let (running, local) = running(local, config, client).await?;
     let own = own(&local, &config.name).map_err(StartError::Other)?;
-    let is_compatible =
-        is_compatible(config, client, &running, own, config.request_timeout()).await;
-    decide(Evidence::Versions { is_compatible })?;
+    if !is_compatible(config, client, &running, own, config.request_timeout()).await {
+        return Err(StartError::Other(
+            "incompatible with current running cluster".to_owned(),
+        ));
+    }
     decide(Evidence::Learners {
         count: running.members().filter(|m| m.is_learner).count(),
         limit: config.max_learners,

@@ -10,6 +10,7 @@
 
 mod across_tools;
 mod admission;
+mod agreement;
 mod alerts;
 mod anonymous;
 mod archive;
@@ -55,6 +56,7 @@ mod raw;
 mod resources;
 mod restore;
 mod services;
+mod side_files;
 mod stale_config;
 mod stop;
 mod tls;
@@ -63,6 +65,7 @@ mod traces;
 mod unix;
 mod user_limits;
 mod v2;
+mod v2_rollback;
 mod watch;
 mod wire;
 mod without_snap_files;

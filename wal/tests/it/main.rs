@@ -10,6 +10,7 @@ mod golden;
 mod life;
 mod long;
 mod misuse;
+mod outline;
 mod real;
 mod salvage;
 mod segments;

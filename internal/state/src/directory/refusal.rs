@@ -45,10 +45,6 @@ pub enum Evidence<'a> {
         /// A member whose URLs none of them has.
         unmatched: Option<&'a Member>,
     },
-    /// The versions that the peers of a joining member report.
-    Versions {
-        is_compatible: bool,
-    },
     /// The learners in the cluster, including a joining one.
     Learners {
         count: usize,
@@ -140,9 +136,6 @@ pub fn decide(evidence: Evidence<'_>) -> Result<(), StartError> {
             let (id, urls) = (member.id, member.peer_urls.join(" "));
             let why = format!("PeerURLs: no match found for existing member ({id:x}, [{urls}])");
             other_members(running, &why)
-        }
-        Evidence::Versions { is_compatible } if !is_compatible => {
-            StartError::Other("incompatible with current running cluster".to_owned())
         }
         Evidence::Learners { count, limit } if count > limit => {
             StartError::Other(MembershipError::TooManyLearners.to_string())

@@ -93,7 +93,6 @@ fn a_member_that_contradicts_its_peers_is_refused() {
         described,
         unmatched: running.member(unmatched),
     };
-    let versions = |is_compatible| Evidence::Versions { is_compatible };
     let learners = |count| Evidence::Learners { count, limit: 1 };
     let voter = |has_quorum, has_same_log| Evidence::UnlistedVoter {
         id: 10,
@@ -109,8 +108,6 @@ fn a_member_that_contradicts_its_peers_is_refused() {
         (list(4, 0), "", None),
         (list(3, 0), "3=p3 4=p4}: member count is unequal", others),
         (list(4, 2), "for existing member (2, [p2])", others),
-        (versions(true), "", None),
-        (versions(false), "incompatible with current running", None),
         (learners(1), "", None),
         (learners(2), "too many learner members in cluster", None),
         (voter(false, false), "", None),
