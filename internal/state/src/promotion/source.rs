@@ -74,7 +74,12 @@ impl Source {
         }
         warnings.extend(boot.torn_tail.as_ref().map(ToString::to_string));
         let members = records.resolve_for_new_cluster();
+        let own_row = records.rows.cluster.member(boot.node_id).cloned();
         let mut membership = records.into_membership(&members);
+        // A v2 store lacks a name that was never published, and the entry that has it is not replayed.
+        if let Some(own) = own_row.filter(|_| plan.shortened_to.is_some()) {
+            membership.cluster.set_attributes(own.id, own.attributes());
+        }
         // The copy's fingerprint must not name the old cluster.
         membership.cluster.cluster_id = 0;
         Ok(Self {
