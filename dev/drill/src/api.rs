@@ -108,6 +108,16 @@ impl Api {
         Ok(number(&response["header"]["revision"]))
     }
 
+    pub(crate) fn delete_aged(&self, timeout: Duration) -> Result<()> {
+        let request = json!({"key": encode(record::AGED), "range_end": encode(record::AGED_END)});
+        self.call("kv/deleterange", &request, timeout).map(drop)
+    }
+
+    pub(crate) fn serves_revision(&self, revision: u64, timeout: Duration) -> bool {
+        let request = json!({"key": encode("probe"), "revision": revision});
+        self.call("kv/range", &request, timeout).is_ok()
+    }
+
     /// Also succeeds if an earlier attempt has taken effect.
     pub(crate) fn compact(&self, revision: u64, timeout: Duration) -> Result<()> {
         match self.call("kv/compaction", &json!({"revision": revision}), timeout) {

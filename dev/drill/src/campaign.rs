@@ -9,7 +9,7 @@ use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 
 use crate::finding::{Finding, Outcome};
-use crate::judge::{ROUNDS, Runner, Verdict, judge};
+use crate::judge::{Evidence, Runner, Verdict, judge};
 use crate::plan::Plan;
 use crate::programs::Programs;
 use crate::shrink::shrink;
@@ -72,10 +72,13 @@ impl Campaign {
         let mut runner = Sandboxed {
             programs: &self.programs,
             dir: &dir,
+            deadline: self
+                .time_limit
+                .and_then(|limit| self.began.checked_add(limit)),
             runs: 0,
             is_replay: self.is_replay,
         };
-        let verdict = judge(&mut runner, &plan, ROUNDS, None)?;
+        let verdict = judge(&mut runner, &plan, Evidence::FailureRates, None)?;
         println!(
             "{}",
             report::summary(label, &verdict, began.elapsed(), self.began.elapsed())
@@ -109,7 +112,7 @@ impl Campaign {
         finding: &Finding,
     ) -> Option<(Plan, Finding)> {
         let mut reproduce =
-            |plan: &Plan, rounds| match judge(runner, plan, rounds, Some(finding.symptom)) {
+            |plan: &Plan, evidence| match judge(runner, plan, evidence, Some(finding.symptom)) {
                 Ok(Verdict::Failed(again)) if again.symptom.resembles(finding.symptom) => {
                     Some(again)
                 }
@@ -117,9 +120,11 @@ impl Campaign {
             };
 
         let shorter = shrink(plan.clone(), |plan| {
-            self.has_time() && reproduce(plan, 1).is_some()
+            self.has_time() && reproduce(plan, Evidence::OneRun).is_some()
         });
-        let finding = self.has_time().then(|| reproduce(&shorter, ROUNDS))??;
+        let finding = self
+            .has_time()
+            .then(|| reproduce(&shorter, Evidence::FailureRates))??;
         Some((shorter, finding))
     }
 }
@@ -133,6 +138,7 @@ fn save(plan: &Plan, path: &Path) -> Result<PathBuf> {
 struct Sandboxed<'a> {
     programs: &'a Programs,
     dir: &'a Path,
+    deadline: Option<Instant>,
     runs: usize,
     is_replay: bool,
 }
@@ -167,5 +173,10 @@ impl Runner for Sandboxed<'_> {
         reference
             .map(|programs| self.run(plan, &programs, "etcd"))
             .transpose()
+    }
+
+    fn has_time(&self) -> bool {
+        self.deadline
+            .is_none_or(|deadline| Instant::now() < deadline)
     }
 }

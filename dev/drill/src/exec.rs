@@ -3,6 +3,7 @@
 mod aging;
 mod damage;
 mod join;
+mod maintenance;
 mod malformed;
 mod membership;
 mod observe;
@@ -14,6 +15,8 @@ mod recover;
 mod remedy;
 mod sites;
 mod soak;
+mod space;
+mod split;
 mod transport;
 mod versions;
 mod volume;
@@ -36,7 +39,7 @@ use crate::finding::{Outcome, Symptom};
 use crate::member::{Config, Member, Program};
 use crate::model::{Address, Extent, History, HistoryId};
 use crate::network::Network;
-use crate::plan::{Name, Origin, Pace, Plan, Settings, Shutdown, Step, Tool};
+use crate::plan::{Name, Origin, Pace, Plan, Scenario, Settings, Shutdown, Step, Tool};
 use crate::programs::Programs;
 use crate::record::Writes;
 
@@ -105,6 +108,7 @@ struct World {
     copies: Option<BTreeMap<HistoryId, Writes>>,
     /// The member that returns from before a restore. The server must tell the two histories apart.
     left_out: Option<Name>,
+    founder: Option<split::Founder>,
     skipped: BTreeSet<(usize, usize)>,
     /// The number of actions so far in the current step.
     actions: usize,
@@ -120,10 +124,16 @@ pub(crate) fn run(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcom
 
 fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
     mount_tmpfs(&dir.join("mnt"))?;
-    let fills = plan
-        .steps
-        .iter()
-        .any(|step| matches!(step, Step::Fill { .. }));
+    let fills = plan.steps.iter().any(|step| {
+        matches!(
+            step,
+            Step::Fill { .. }
+                | Step::Scenario {
+                    scenario: Scenario::FullDisk,
+                    ..
+                }
+        )
+    });
     let mut world = World {
         network: Network::new(&plan.settings, &dir.join("mnt"))?,
         settings: plan.settings.clone(),
@@ -139,6 +149,7 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
         snapshots: BTreeMap::new(),
         copies: None,
         left_out: None,
+        founder: None,
         skipped: BTreeSet::new(),
         actions: 0,
         counter: 0,
@@ -182,7 +193,12 @@ fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
 impl World {
     fn set_up(&mut self) -> Result<()> {
         let names = self.settings.members();
-        let labels: Vec<_> = names.iter().map(|name| (*name, name.to_string())).collect();
+        let is_grown = self.settings.origin == Origin::Grown;
+        let initial = if is_grown { &names[..1] } else { &names };
+        let labels: Vec<_> = initial
+            .iter()
+            .map(|name| (*name, name.to_string()))
+            .collect();
         self.create_cluster(&labels, "drill")?;
         if self.settings.origin == Origin::PreviousRelease {
             if self.programs.previous.is_some() {
@@ -193,8 +209,8 @@ impl World {
                 self.tolerate_skip(Err(skip("--no-previous is set")))?;
             }
         }
-        self.launch_all(&names)?;
-        self.await_initial_cluster(&names)?;
+        self.launch_all(initial)?;
+        self.await_initial_cluster(initial)?;
         if self.settings.auth {
             let endpoint = self.endpoint('a')?;
             for (method, request) in [
@@ -209,6 +225,9 @@ impl World {
             }
         }
         self.write_keys('a', INITIAL_WRITES);
+        if is_grown {
+            self.grow(&names)?;
+        }
         if self.settings.origin == Origin::Restored {
             self.observe()?;
             self.restore(&names, Pace::AtOnce, false, (Tool::Own, false))?;
@@ -257,6 +276,7 @@ impl World {
             Step::Swap { ref members } => self.each(members, Self::swap),
             Step::UpgradeVersion { member } => self.upgrade_version(member),
             Step::Age { member, aging } => self.age(member, aging),
+            Step::Scenario { member, scenario } => self.run_scenario(member, scenario),
             Step::Wait => {
                 self.wait(LONG_WAIT);
                 Ok(())
@@ -336,6 +356,18 @@ impl World {
             | Step::Start { .. }
             | Step::Restart { .. }
             | Step::Upgrade { .. } => Ok(()),
+        }
+    }
+
+    fn run_scenario(&mut self, name: Name, scenario: Scenario) -> Result<()> {
+        match scenario {
+            Scenario::LoseFounder(replacement) => self.lose_founder(name, replacement),
+            Scenario::ForceRestore => self.force_restore(name),
+            Scenario::FullDisk => self.fill_briefly(name),
+            Scenario::HungArchive => self.hang_archive(name),
+            Scenario::Maintain { delay_ms } => {
+                self.maintain(name, Duration::from_millis(delay_ms.into()))
+            }
         }
     }
 

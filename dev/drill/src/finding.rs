@@ -45,6 +45,14 @@ pub(crate) enum Symptom {
     OldMemberRuns,
     /// `varveutl verify` rejects intact files, or accepts files that the server rejects.
     VerifyDisagrees,
+    /// A member serves alone, although the rest of its cluster serves and can reach it.
+    SecondCluster,
+    /// A maintenance call succeeds without its effect, or fails in a healthy cluster.
+    MaintenanceFailed,
+    /// A member whose database has free pages stops accepting writes on a full disk.
+    FullDiskOutage,
+    /// A member raises NOSPACE although its clients compact in time.
+    QuotaExceeded,
 }
 
 impl Symptom {
@@ -82,6 +90,7 @@ pub(crate) enum Case {
     LostDatabase,
     NoIntactQuorum,
     Forgery,
+    FullDisk,
 }
 
 impl Case {
@@ -114,6 +123,7 @@ impl Case {
                 symptom == Unavailable
             }
             Self::Forgery => symptom == ForgedValue,
+            Self::FullDisk => symptom == Symptom::FullDiskOutage,
         }
     }
 

@@ -1,26 +1,34 @@
 //! Decides whether the findings of a run are the server's fault, by comparing it with etcd: check 6.
 
+mod rates;
+
 use std::ops::ControlFlow;
 
 use anyhow::Result;
 
 use crate::finding::{Case, Finding, Outcome, Symptom};
 use crate::plan::Plan;
+use rates::{Decision, Rates};
 
-/// In a listed case, results depend on timing. The server is blamed only if it fails in this many runs out of as many,
-/// and etcd in none.
-pub(crate) const ROUNDS: usize = 3;
+/// How a finding in a listed case is compared with etcd.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Evidence {
+    /// One run of each program, which is enough to guide the shortening of a plan.
+    OneRun,
+    FailureRates,
+}
 
 pub(crate) trait Runner {
     fn run_server(&mut self, plan: &Plan) -> Result<Outcome>;
     /// Returns `None` if there is no etcd to compare with.
     fn run_etcd(&mut self, plan: &Plan) -> Result<Option<Outcome>>;
+    fn has_time(&self) -> bool;
 }
 
 #[derive(Debug)]
 pub(crate) enum Verdict {
     /// Has the findings that a listed case explains, each with the reason for accepting it.
-    Passed(Vec<(Finding, &'static str)>),
+    Passed(Vec<(Finding, String)>),
     /// If the finding has a case, etcd did better.
     Failed(Finding),
 }
@@ -29,7 +37,7 @@ pub(crate) enum Verdict {
 pub(crate) fn judge(
     runner: &mut impl Runner,
     plan: &Plan,
-    rounds: usize,
+    evidence: Evidence,
     only: Option<Symptom>,
 ) -> Result<Verdict> {
     let outcome = runner.run_server(plan)?;
@@ -39,7 +47,7 @@ pub(crate) fn judge(
     let mut accepted = Vec::new();
     for finding in &outcome.findings {
         if only.is_none_or(|symptom| finding.symptom.resembles(symptom)) {
-            match compare(runner, plan, &outcome, finding, rounds)? {
+            match compare(runner, plan, &outcome, finding, evidence)? {
                 ControlFlow::Continue(reason) => accepted.push((finding.clone(), reason)),
                 ControlFlow::Break(finding) => return Ok(Verdict::Failed(finding)),
             }
@@ -54,36 +62,50 @@ fn compare(
     plan: &Plan,
     outcome: &Outcome,
     finding: &Finding,
-    rounds: usize,
-) -> Result<ControlFlow<Finding, &'static str>> {
-    let accept = |reason| Ok(ControlFlow::Continue(reason));
+    evidence: Evidence,
+) -> Result<ControlFlow<Finding, String>> {
+    let accept = |reason: &str| Ok(ControlFlow::Continue(reason.to_owned()));
     if !finding.case.is_some_and(Case::applies_to_etcd) {
         return accept("this case has no comparison with etcd");
     }
     // What etcd does in later steps is no excuse.
     let mut plan = plan.clone();
     plan.steps.truncate(finding.step);
-    for round in 1..=rounds {
+    let (mut rates, mut server_fails) = (Rates::default(), true);
+    loop {
         let Some(etcd) = runner.run_etcd(&plan)? else {
             return accept("not compared");
         };
-        if fails_too(&etcd, finding.symptom) {
-            return accept("etcd fails too");
-        }
-        if !etcd.skipped.is_subset(&outcome.skipped) {
+        let etcd_fails = fails_too(&etcd, finding.symptom);
+        if !etcd_fails && !etcd.skipped.is_subset(&outcome.skipped) {
             return accept("a step does not apply to etcd");
         }
-        if round < rounds {
-            let again = runner.run_server(&plan)?;
-            if let Some(other) = again.unexplained() {
-                return Ok(ControlFlow::Break(other.clone()));
-            }
-            if !again.shows(finding.symptom) {
-                return accept("it depends on timing");
+        rates.add(server_fails, etcd_fails);
+        let counts = format!(
+            "the server fails {} of {} runs, and etcd {}",
+            rates.server, rates.runs, rates.etcd
+        );
+        match rates.decide() {
+            Decision::NoEvidence => return accept(&counts),
+            Decision::RunAgain if evidence == Evidence::FailureRates => {}
+            Decision::RunAgain | Decision::ServerIsWorse => {
+                let text = format!("{}\nWith these steps, {counts}.", finding.text);
+                return Ok(ControlFlow::Break(Finding {
+                    text,
+                    ..finding.clone()
+                }));
             }
         }
+        // A unanimous result is significant after five runs, so it may finish late.
+        if !runner.has_time() && !rates.is_unanimous() {
+            return accept(&format!("undecided at the time limit: {counts}"));
+        }
+        let again = runner.run_server(&plan)?;
+        if let Some(other) = again.unexplained() {
+            return Ok(ControlFlow::Break(other.clone()));
+        }
+        server_fails = again.shows(finding.symptom);
     }
-    Ok(ControlFlow::Break(finding.clone()))
 }
 
 fn fails_too(etcd: &Outcome, symptom: Symptom) -> bool {
@@ -104,15 +126,23 @@ mod tests {
     use crate::plan::generate;
 
     /// Returns prepared outcomes in order.
-    struct Canned(Vec<Outcome>, Vec<Outcome>);
+    struct Canned {
+        server: Vec<Outcome>,
+        etcd: Vec<Outcome>,
+        has_time: bool,
+    }
 
     impl Runner for Canned {
         fn run_server(&mut self, _: &Plan) -> Result<Outcome> {
-            Ok(self.0.remove(0))
+            Ok(self.server.remove(0))
         }
 
         fn run_etcd(&mut self, _: &Plan) -> Result<Option<Outcome>> {
-            Ok(Some(self.1.remove(0)))
+            Ok(Some(self.etcd.remove(0)))
+        }
+
+        fn has_time(&self) -> bool {
+            self.has_time
         }
     }
 
@@ -132,8 +162,18 @@ mod tests {
     }
 
     fn fails(server: &[&Outcome], etcd: &[&Outcome]) -> bool {
+        fails_with(server, etcd, true)
+    }
+
+    fn fails_with(server: &[&Outcome], etcd: &[&Outcome], has_time: bool) -> bool {
         let own = |outcomes: &[&Outcome]| outcomes.iter().copied().cloned().collect();
-        let verdict = judge(&mut Canned(own(server), own(etcd)), &generate(0), 2, None);
+        let mut runner = Canned {
+            server: own(server),
+            etcd: own(etcd),
+            has_time,
+        };
+        let verdict = judge(&mut runner, &generate(0), Evidence::FailureRates, None);
+        assert!(runner.server.is_empty() && runner.etcd.is_empty());
         matches!(verdict.unwrap(), Verdict::Failed(_))
     }
 
@@ -144,14 +184,22 @@ mod tests {
     }
 
     #[test]
-    fn a_listed_case_fails_only_if_etcd_always_does_better() {
+    fn a_listed_case_fails_only_if_etcd_fails_significantly_less_often() {
         let (lost, clean) = (
             &outcome(Symptom::Contradiction, Some(Case::LostLog)),
             &Outcome::default(),
         );
-        assert!(fails(&[lost, lost], &[clean, clean]));
-        assert!(!fails(&[lost, lost], &[clean, lost]));
-        assert!(!fails(&[lost, clean], &[clean]));
+        assert!(fails(&[lost; 5], &[clean; 5]));
+        assert!(fails(&[lost, clean, lost, lost, lost, lost], &[clean; 6]));
+        assert!(fails(
+            &[lost; 6],
+            &[clean, lost, clean, clean, clean, clean]
+        ));
+        assert!(!fails(&[lost], &[lost]));
+        assert!(!fails(&[lost, clean, clean, clean], &[clean; 4]));
+        // Only a unanimous comparison continues after the time limit.
+        assert!(fails_with(&[lost; 5], &[clean; 5], false));
+        assert!(!fails_with(&[lost, clean], &[clean; 2], false));
     }
 
     #[test]
@@ -186,7 +234,7 @@ mod tests {
             all_served: true,
             ..Outcome::default()
         };
-        assert!(fails(&[&forged, &forged], &[&etcd, &etcd]));
+        assert!(fails(&[&forged; 5], &[&etcd; 5]));
         etcd.skipped.insert((1, 0));
         assert!(!fails(&[&forged], &[&etcd]));
     }
@@ -207,7 +255,7 @@ mod tests {
     fn another_symptom_in_etcd_does_not_excuse_data_loss() {
         let lost = &outcome(Symptom::Contradiction, Some(Case::LostLog));
         let corrupt = &outcome(Symptom::CorruptValue, Some(Case::EtcdTrustsDatabase));
-        assert!(fails(&[lost, lost], &[corrupt, corrupt]));
+        assert!(fails(&[lost; 5], &[corrupt; 5]));
         assert!(!fails(
             &[&outcome(Symptom::Unavailable, Some(Case::LostLog))],
             &[corrupt]

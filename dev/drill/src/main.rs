@@ -73,7 +73,7 @@ struct Options {
     /// Number of plans to run concurrently
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZero<usize>,
-    /// Start no further plan, and stop shortening, after this time
+    /// Start no further plan, and stop shortening plans and comparing races, after this time
     #[arg(long, value_name = "SECONDS")]
     time_limit: Option<u64>,
     /// Server to test, with varveutl or etcdutl in the same directory (default: this workspace's varve)

@@ -142,6 +142,8 @@ pub(crate) struct Member {
     pub(crate) backup: Option<(PathBuf, Contents)>,
     /// Set while the member adds itself.
     pub(crate) join_flags: Vec<String>,
+    /// Names and values that override the planned and drawn flags during one step.
+    pub(crate) step_flags: Vec<(&'static str, String)>,
 }
 
 impl Member {
@@ -159,6 +161,7 @@ impl Member {
             hidden: None,
             backup: None,
             join_flags: Vec::new(),
+            step_flags: Vec::new(),
         }
     }
 

@@ -267,7 +267,7 @@ impl Model {
     pub(crate) fn report(&mut self, check: u8, symptom: Symptom, id: HistoryId, text: String) {
         let history = &mut self.histories[id];
         let is_repeat = |found: &Finding| (found.symptom, found.history) == (symptom, id);
-        if history.diverged && symptom != Symptom::RestoreLost
+        if history.diverged && !matches!(symptom, Symptom::RestoreLost | Symptom::SecondCluster)
             || self.findings.iter().any(is_repeat)
         {
             return;

@@ -4,6 +4,7 @@
 
 mod describe;
 mod generate;
+mod scenario;
 pub(crate) mod soak;
 
 use std::time::Duration;
@@ -13,6 +14,7 @@ use fastrand::Rng;
 use serde::{Deserialize, Serialize};
 
 pub(crate) use generate::{generate, has_faults};
+pub(crate) use scenario::{Replacement, Scenario};
 
 use crate::flags::Flags;
 use crate::requests::{Generator, Request};
@@ -152,6 +154,14 @@ pub(crate) enum Bug {
     IgnoresMalformedEnding,
     /// In a comparison, the server acknowledges deletes without applying them.
     IgnoresDeletes,
+    /// A first member that has lost its data receives nothing from its peers.
+    IgnoresOtherLeader,
+    /// A defragmentation succeeds without an effect.
+    IgnoresDefragmentation,
+    /// Compactions free nothing while the archive hangs.
+    KeepsOldVersions,
+    /// The server stops as soon as its disk is full.
+    ExitsOnFullDisk,
 }
 
 impl Settings {
@@ -187,6 +197,8 @@ pub(crate) enum Origin {
     New,
     Restored,
     PreviousRelease,
+    /// The first member starts alone, and keeps its flags when the others are added.
+    Grown,
 }
 
 /// Which of a member's directories is a mount point.
@@ -234,6 +246,10 @@ pub(crate) enum Step {
     Age {
         member: Name,
         aging: Aging,
+    },
+    Scenario {
+        member: Name,
+        scenario: Scenario,
     },
     /// Long enough for background tasks such as the first scrub.
     Wait,
@@ -515,6 +531,7 @@ impl Step {
             Self::Promote { member }
             | Self::UpgradeVersion { member }
             | Self::Age { member, .. }
+            | Self::Scenario { member, .. }
             | Self::LoseResponses { member }
             | Self::SendMalformed { member }
             | Self::CutOff { member }
@@ -555,33 +572,4 @@ impl Step {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_saved_plan_has_only_known_fields_and_members() {
-        let parse = |rest: &str| {
-            let json = format!(r#"{{"settings":{{"size":1}},{rest}}}"#);
-            Plan::parse(json.as_bytes()).map_err(|error| error.to_string())
-        };
-        let add = r#"{"Add":{"member":"b","via":"a","learner":true,"reuse_address":false}}"#;
-        let twice = parse(&format!(r#""steps":[{add},{add}]"#)).unwrap_err();
-        assert_eq!(twice, "step 2 creates b, which exists");
-        let promote = r#"{"Promote":{"member":"b"}}"#;
-        parse(&format!(r#""steps":[{add},{promote}]"#)).unwrap();
-        let error = parse(&format!(r#""steps":[{promote},{add}]"#)).unwrap_err();
-        assert!(error.starts_with("step 1 names b"), "{error}");
-        let error = parse(r#""steps":[],"x":1"#).unwrap_err();
-        assert!(error.contains("unknown field"), "{error}");
-        for step in [
-            r#"{"Start":{"members":[]}}"#,
-            r#"{"Twin":{"of":"a","members":[]}}"#,
-            r#"{"Damage":{"harms":[]}}"#,
-            r#"{"Damage":{"harms":[["a",{"FlipValue":250}]]}}"#,
-            r#"{"Soak":{"seed":0,"seconds":1}}"#,
-        ] {
-            let error = parse(&format!(r#""steps":[{step}]"#)).unwrap_err();
-            assert_eq!(error, "step 1 is invalid");
-        }
-    }
-}
+mod tests;

@@ -9,7 +9,9 @@ pub(crate) type Writes = BTreeSet<Write>;
 
 const MARKER: &str = "drill-value-";
 const DIGITS: usize = 6;
-const AGED: &str = "aged/";
+pub(crate) const AGED: &str = "aged/";
+/// The first key after all that start with [`AGED`].
+pub(crate) const AGED_END: &str = "aged0";
 /// A soak overwrites this key to fill files.
 pub(crate) const PADDING_KEY: &str = "padding";
 

@@ -30,13 +30,8 @@ pub(crate) fn summary(label: &str, verdict: &Verdict, took: Duration, total: Dur
 
 /// Instructions for reproducing a failure. `saved` is the plan's file.
 pub(crate) fn failure(label: &str, plan: &Plan, finding: &Finding, saved: &Path) -> String {
-    let comparison = if finding.case.is_some() {
-        "\nWith the same steps, etcd does not fail in this way."
-    } else {
-        ""
-    };
     format!(
-        "\n{label} fails {}:\n{plan}\nAt step {}: {}{comparison}\nLogs: {}\nReplay: cargo xtask drill --replay {}\n",
+        "\n{label} fails {}:\n{plan}\nAt step {}: {}\nLogs: {}\nReplay: cargo xtask drill --replay {}\n",
         checks(finding),
         finding.step,
         finding.text,

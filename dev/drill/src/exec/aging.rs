@@ -24,7 +24,26 @@ impl World {
         let endpoint = self.endpoint(name)?;
         // Each background read would return all of the large values.
         let _paused = self.clients.pause.write();
-        churn(&endpoint.api, aging, first_lease).map_err(skip)
+        churn(&endpoint.api, aging, first_lease).map_err(skip)?;
+        if aging.compact {
+            self.compact(name, aging.defragment).map_err(skip)?;
+        }
+        if aging.defragment {
+            self.defragment(name, aging.compact, REQUEST)
+                .map_err(skip)?;
+        }
+        Ok(())
+    }
+
+    /// Writes about 4 MiB that the next compaction frees.
+    pub(super) fn write_garbage(&mut self, name: Name) -> Result<()> {
+        let aging = Aging {
+            writes: 70,
+            value_bytes: 60_000,
+            compact: false,
+            defragment: false,
+        };
+        self.age(name, aging)
     }
 }
 
@@ -45,15 +64,8 @@ fn churn(api: &Api, aging: Aging, first_lease: u32) -> Result<()> {
             api.call("lease/revoke", &json!({"ID": lease}), REQUEST)?;
         }
     }
-    let revision = put(0, 0, 0)?;
-    for number in 1..KEYS {
+    for number in 0..KEYS {
         put(number, 0, 0)?;
-    }
-    if aging.compact {
-        api.compact(revision, REQUEST)?;
-    }
-    if aging.defragment {
-        api.call("maintenance/defragment", &json!({}), REQUEST)?;
     }
     Ok(())
 }

@@ -8,7 +8,7 @@ use memchr::memmem;
 use serde_json::{Value, json};
 use varve_testkit::try_wait_for;
 
-use super::{REQUEST, SHORT_DEADLINE, World};
+use super::{REQUEST, SHORT_DEADLINE, World, require};
 use crate::files;
 use crate::finding::Symptom;
 use crate::member::{Harms, Member, Program};
@@ -67,6 +67,33 @@ impl World {
             serving.extend(serves.then_some(name));
         }
         Ok(serving)
+    }
+
+    /// Returns the members of the cluster of `name`. Skips the step unless all are intact voters that serve.
+    pub(super) fn healthy_cluster(&mut self, name: Name) -> Result<Vec<Name>> {
+        let cluster = self.cluster_of(name)?;
+        let is_intact = |other: &Name| {
+            let member = &self.members[other];
+            member.config.program == Program::Server
+                && member.history() == self.members[&name].history()
+                && member.contents.is_intact()
+                && member.forcing.is_none()
+                && !member.disk.has_fault()
+                && self.is_voter(member)
+        };
+        require(
+            cluster.iter().all(is_intact) && self.settle(&cluster)?.len() == cluster.len(),
+            "the cluster does not consist of intact voters that serve",
+        )?;
+        Ok(cluster)
+    }
+
+    /// Returns the other members of a healthy cluster. Skips the step unless they are a quorum.
+    pub(super) fn healthy_peers(&mut self, name: Name) -> Result<Vec<Name>> {
+        let mut others = self.healthy_cluster(name)?;
+        others.retain(|other| *other != name);
+        require(others.len() > 1, "the cluster has fewer than three members")?;
+        Ok(others)
     }
 
     /// Whether the member is a voter, and processes run at a quorum of its voters' addresses.
@@ -223,17 +250,6 @@ impl World {
             {
                 self.move_leader(*leader, names[0]);
             }
-        }
-    }
-
-    pub(super) fn move_leader(&self, from: Name, to: Name) {
-        if let (Ok(endpoint), Some(status)) = (self.endpoint(from), self.status(to)) {
-            let request = json!({"targetID": status["header"]["member_id"]});
-            drop(
-                endpoint
-                    .api
-                    .call("maintenance/transfer-leadership", &request, REQUEST),
-            );
         }
     }
 

@@ -6,11 +6,11 @@ use anyhow::Result;
 use memchr::memmem;
 
 use super::operator::LATER_WRITES;
-use super::{DEADLINE, World, require};
+use super::{DEADLINE, World};
 use crate::advice::Advice;
 use crate::files;
 use crate::finding::Symptom;
-use crate::member::{Contents, Program};
+use crate::member::Contents;
 use crate::plan::{Absence, Name, Pace, Shutdown, Tool};
 
 impl World {
@@ -21,23 +21,7 @@ impl World {
         tool: Tool,
     ) -> Result<()> {
         let cluster = self.cluster_of(old)?;
-        let is_sound = |name: &Name| {
-            let member = &self.members[name];
-            member.config.program == Program::Server
-                && member.history() == self.members[&old].history()
-                && member.contents.is_intact()
-                && member.forcing.is_none()
-                && !member.disk.has_fault()
-                && self.is_voter(member)
-        };
-        require(
-            cluster.len() > 2
-                && cluster.iter().all(is_sound)
-                && self.settle(&cluster)?.len() == cluster.len(),
-            "the cluster does not consist of three or more intact voters that serve",
-        )?;
-        let mut others = cluster.clone();
-        others.retain(|name| *name != old);
+        let others = self.healthy_peers(old)?;
         self.save_snapshot(old).map_err(super::skip)?;
         let (path, extent) = self.snapshots[&self.members[&old].cluster].clone();
         // The old log must look newer than the restored one.
@@ -47,9 +31,7 @@ impl World {
             }
         }
         self.write_keys(old, LATER_WRITES);
-        let cluster_id =
-            |world: &Self, name| Some(world.status(name)?["header"]["cluster_id"].clone());
-        let old_id = cluster_id(self, old);
+        let old_id = self.cluster_id(old);
         // etcd has no defense, so a comparison with it only needs the same final state.
         let returns = !self.programs.server.is_etcd;
         if returns && absence == Absence::Frozen {
@@ -68,7 +50,7 @@ impl World {
             )?;
             self.require_service(&others, DEADLINE, "a quorum was restored")?;
             // Members that were added or moved give a restore another cluster ID.
-            if returns && old_id.is_some() && old_id == cluster_id(self, others[0]) {
+            if returns && old_id.is_some() && old_id == self.cluster_id(others[0]) {
                 self.return_old_member(old, &others, absence)?;
             }
             self.stop_all(&[old], Shutdown::Kill)

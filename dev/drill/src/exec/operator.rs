@@ -144,7 +144,7 @@ impl World {
         }
     }
 
-    fn restore_member(
+    pub(super) fn restore_member(
         &mut self,
         name: Name,
         (snapshot, extent, (tool, bump)): Backup<'_>,

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::Result;
 use varve_testkit::{Process, Signal, member_args};
 
-use super::{World, require, skip};
+use super::{DEADLINE, World, require, skip};
 use crate::advice;
 use crate::api::Api;
 use crate::clients::Endpoint;
@@ -30,6 +30,21 @@ impl World {
     pub(super) fn start(&mut self, name: Name) -> Result<()> {
         self.launch(name)?;
         self.settle(&[name]).map(drop)
+    }
+
+    /// Restarts a healthy member with new [`Member::step_flags`], and waits until it serves.
+    pub(super) fn restart_with(
+        &mut self,
+        name: Name,
+        flags: Vec<(&'static str, String)>,
+    ) -> Result<()> {
+        self.stop(name)?;
+        self.member(name).step_flags = flags;
+        self.launch(name)?;
+        if !self.await_service(name, Instant::now() + DEADLINE)? {
+            self.require_service(&[name], DEADLINE, "a healthy member was restarted")?;
+        }
+        Ok(())
     }
 
     pub(super) fn launch_all(&mut self, names: &[Name]) -> Result<()> {
@@ -216,6 +231,7 @@ impl World {
         {
             flags.insert(flag, value.replace(SCRATCH, &file(&name.to_string())));
         }
+        flags.extend(member.step_flags.iter().cloned());
         flags.retain(|flag, _| server.flags.contains(*flag));
         remove_unusable(&mut flags);
         let mut command = Command::new(&server.path);

@@ -43,7 +43,7 @@ impl World {
         }
     }
 
-    fn note_loss(&mut self, name: Name, part: Part) {
+    pub(super) fn note_loss(&mut self, name: Name, part: Part) {
         let contents = &mut self.member(name).contents;
         contents.checksummed = false;
         if !matches!(part, Part::Wal) {

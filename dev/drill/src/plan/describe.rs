@@ -47,6 +47,7 @@ impl Display for Settings {
             write!(f, "; --compat-version=3.{minor}")?;
         }
         let options = [
+            (self.origin == Origin::Grown, "grown from a alone"),
             (self.origin == Origin::Restored, "restored from a snapshot"),
             (
                 self.origin == Origin::PreviousRelease,
@@ -131,6 +132,7 @@ impl Display for Step {
                 when(&aging.compact, "; compact"),
                 when(&aging.defragment, "; defragment")
             ),
+            Self::Scenario { member, scenario } => scenario.describe(*member),
             Self::Send(request) => request.to_string(),
             Self::Wait => "Wait 13 s".to_owned(),
             Self::Soak { seed, seconds } => format!(

@@ -4,6 +4,7 @@
 //! combination. Steps also prefer the member that the previous step touched.
 
 mod faults;
+mod scenarios;
 
 use fastrand::Rng;
 
@@ -58,12 +59,26 @@ const MAINTENANCE: [(u8, Draw); 11] = [
 /// No more clusters or members are added beyond this number of members.
 const MAX_MEMBERS: usize = 7;
 
-/// The percentage of seeds that draw from [`KINDS`].
-const WITH_FAULTS: u8 = 60;
+#[derive(Clone, Copy, PartialEq)]
+enum Family {
+    Faults,
+    Scenarios,
+    Maintenance,
+}
 
-/// This is a plan's first draw.
+impl Family {
+    /// This is a plan's first draw.
+    fn draw(rng: &mut Rng) -> Self {
+        match rng.u8(..100) {
+            0..45 => Self::Faults,
+            45..70 => Self::Scenarios,
+            _ => Self::Maintenance,
+        }
+    }
+}
+
 pub(crate) fn has_faults(seed: u64) -> bool {
-    Rng::with_seed(seed).u8(..100) < WITH_FAULTS
+    Family::draw(&mut Rng::with_seed(seed)) != Family::Maintenance
 }
 
 pub(crate) fn generate(seed: u64) -> Plan {
@@ -76,32 +91,18 @@ pub(crate) fn generate(seed: u64) -> Plan {
         steps: Vec::new(),
         pending: Vec::new(),
     };
-    let has_faults = generator.chance(WITH_FAULTS);
+    let family = Family::draw(&mut generator.rng);
+    let has_faults = family != Family::Maintenance;
     let mut settings = generator.settings(has_faults);
     (settings.flags, generator.version) = (Flags::draw(seed), settings.version);
     generator.clusters.push(settings.members());
     generator.created = settings.size;
     generator.focus = generator.pick(&settings.members());
-    if settings.origin == Origin::PreviousRelease {
-        generator.upgrade();
-    }
-    let first = generator.steps.len();
-    if generator.chance(20) {
-        generator.age();
-    }
-    if settings.version.is_some() && generator.chance(50) {
-        generator.restore_all();
-    }
-    if has_faults && settings.layout == Layout::SplitMounts && generator.chance(60) {
-        generator.mount_data_late();
-    }
-    if has_faults {
-        generator.actions(&KINDS, 3);
+    if family == Family::Scenarios {
+        generator.scenarios(&mut settings);
     } else {
-        generator.actions(&MAINTENANCE, 4);
+        generator.swarm(&mut settings, has_faults);
     }
-    generator.upgrade_versions(&settings, first);
-    generator.sites(&mut settings, has_faults);
     if settings.size > 1 && settings.has_plaintext_proxy() {
         let member = generator.pick(&settings.members());
         generator.steps.push(Step::LoseResponses { member });
@@ -156,6 +157,7 @@ impl Generator {
             origin: match self.below(10) {
                 0 => Origin::PreviousRelease,
                 1..=3 => Origin::Restored,
+                4 => Origin::Grown,
                 _ => Origin::New,
             },
             layout: self.pick(&[
@@ -176,6 +178,29 @@ impl Generator {
             host_names: self.chance(20),
             ..Settings::default()
         }
+    }
+
+    fn swarm(&mut self, settings: &mut Settings, has_faults: bool) {
+        if settings.origin == Origin::PreviousRelease {
+            self.upgrade();
+        }
+        let first = self.steps.len();
+        if self.chance(20) {
+            self.age();
+        }
+        if settings.version.is_some() && self.chance(50) {
+            self.restore_all();
+        }
+        if has_faults && settings.layout == Layout::SplitMounts && self.chance(60) {
+            self.mount_data_late();
+        }
+        if has_faults {
+            self.actions(&KINDS, 3);
+        } else {
+            self.actions(&MAINTENANCE, 4);
+        }
+        self.upgrade_versions(settings, first);
+        self.sites(settings, has_faults);
     }
 
     fn actions(&mut self, all: &[(u8, Draw)], at_least: usize) {

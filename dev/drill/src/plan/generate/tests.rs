@@ -24,5 +24,15 @@ fn a_maintenance_plan_loses_no_data() {
 fn a_few_hundred_seeds_draw_every_step() {
     let steps = (0..300).flat_map(|seed| generate(seed).steps);
     let kinds: HashSet<_> = steps.map(|step| std::mem::discriminant(&step)).collect();
-    assert_eq!(kinds.len(), 34);
+    assert_eq!(kinds.len(), 35);
+}
+
+#[test]
+fn a_few_hundred_seeds_draw_every_scenario() {
+    let steps = (0..300).flat_map(|seed| generate(seed).steps);
+    let kinds = steps.filter_map(|step| match step {
+        Step::Scenario { scenario, .. } => Some(std::mem::discriminant(&scenario)),
+        _ => None,
+    });
+    assert_eq!(kinds.collect::<HashSet<_>>().len(), 5);
 }
