@@ -342,7 +342,8 @@ impl World {
             } else {
                 Err(self.condition(name))
             };
-            let Err(problem) = result else {
+            let problem = result.err();
+            let Some(problem) = problem.filter(|text| !self.is_correct_alarm(name, text)) else {
                 waiting.remove(0);
                 continue;
             };
@@ -362,6 +363,12 @@ impl World {
             self.wait(POLL);
         }
         Ok(None)
+    }
+
+    /// As in etcd, a corruption check that finds a forged value blocks writes until the operator disarms its alarm.
+    fn is_correct_alarm(&self, name: Name, error: &str) -> bool {
+        let history = self.history(self.members[&name].history());
+        !history.forgeries.is_empty() && error.contains("etcdserver: corrupt cluster")
     }
 
     pub(super) fn message(&self, name: Name) -> Option<String> {

@@ -78,7 +78,7 @@ impl World {
         files::delete(&self.members[&name].disk.root)?;
         match replacement {
             Replacement::Snapshot => {
-                self.restore_member(name, (&snapshot, &extent, (Tool::Own, false)))?
+                self.restore_member(name, (&snapshot, &extent, (Tool::Own, false)))?;
             }
             Replacement::Archive => self.member(name).config.archive = founder.archive,
             Replacement::Empty => {}
