@@ -9,6 +9,9 @@
 //! - `text`: what the block before it prints. Its lines have to be there in this order; `...` stands for anything.
 //!
 //! `<!-- needs: etcd kubectl -->` names external programs that a page requires.
+//!
+//! Blocks between a line that starts with `<!-- CI only` and the line `-->` run too, but Markdown renderers hide them.
+//! A page stages its faults there, because readers copy the visible commands during an outage.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -34,6 +37,9 @@ const API_SERVER: &str = "VARVE_KUBERNETES_APISERVER";
 
 /// The client ports of the servers and proxies that the pages start.
 const CLIENT_PORTS: [u16; 4] = [2379, 2479, 2579, 23790];
+
+/// Programs that a tested block may use only if it is hidden.
+const DESTRUCTIVE: [&str; 4] = ["rm", "dd", "truncate", "shred"];
 
 /// A page's commands would write to any other server that listens on one of its ports.
 fn ensure_free(port: u16) -> Result<()> {
@@ -123,6 +129,19 @@ fn needs(text: &str) -> impl Iterator<Item = &str> {
     marks.flat_map(str::split_whitespace)
 }
 
+/// Whether a line is inside a `CI only` comment.
+fn is_hidden(text: &str, line: usize) -> bool {
+    text.lines().take(line).fold(false, |hidden, line| {
+        (hidden || line.starts_with("<!-- CI only")) && !line.contains("-->")
+    })
+}
+
+fn destroys_files(commands: &str) -> bool {
+    commands
+        .split(|c: char| c.is_whitespace() || ";&|(".contains(c))
+        .any(|word| DESTRUCTIVE.contains(&word))
+}
+
 /// What a reader does who follows the page.
 fn steps(text: &str) -> Result<Vec<Step>> {
     let mut steps: Vec<Step> = Vec::new();
@@ -132,6 +151,11 @@ fn steps(text: &str) -> Result<Vec<Step>> {
         let words: Vec<&str> = block.info.split_whitespace().collect();
         match words[..] {
             ["sh"] | ["sh", "fails" | "maybe"] => {
+                ensure!(
+                    !destroys_files(&block.text) || is_hidden(text, block.line),
+                    "line {}: a visible block destroys files; stage the fault in a `<!-- CI only` comment",
+                    block.line
+                );
                 steps.push(Step {
                     line: block.line,
                     commands: block.text,

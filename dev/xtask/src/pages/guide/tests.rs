@@ -31,6 +31,15 @@ fn output_without_a_command_and_unknown_marks_are_refused() {
 }
 
 #[test]
+fn only_a_hidden_block_may_destroy_files() {
+    let block = "```sh\nwait;rm a.etcd/member/snap/db\n```\n";
+    let hidden = format!("<!-- CI only. Do not run this.\n{block}-->\n");
+    assert_eq!(steps(&hidden).unwrap().len(), 1);
+    let error = complaint(&(hidden + block));
+    assert!(error.starts_with("line 6: a visible block"), "{error}");
+}
+
+#[test]
 fn a_port_in_use_is_an_error() {
     let server = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     assert!(ensure_free(server.local_addr().unwrap().port()).is_err());
