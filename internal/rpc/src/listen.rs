@@ -1,4 +1,5 @@
 //! Binds TCP listeners with the defaults of Go's `net.Listen`.
+use std::collections::BTreeSet;
 use std::io;
 use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 
@@ -9,12 +10,18 @@ use tokio::net::TcpListener;
 const BACKLOG: i32 = 65_535;
 
 /// Returns the listeners for all addresses of `host`, and their port number. Needs a tokio runtime.
-pub fn listen_tcp(
-    host: &str,
+pub fn listen_tcp(host: &str, port: u16, reuse_port: bool) -> io::Result<(Vec<TcpListener>, u16)> {
+    listen_on_all((host, port).to_socket_addrs()?.collect(), port, reuse_port)
+}
+
+fn listen_on_all(
+    mut addresses: Vec<SocketAddr>,
     mut port: u16,
     reuse_port: bool,
 ) -> io::Result<(Vec<TcpListener>, u16)> {
-    let addresses: Vec<SocketAddr> = (host, port).to_socket_addrs()?.collect();
+    // The resolver returns an address once for each line of /etc/hosts that has it.
+    let mut seen = BTreeSet::new();
+    addresses.retain(|address| seen.insert(address.ip().to_canonical()));
     if addresses
         .iter()
         .any(|address| address.ip().is_unspecified())
@@ -70,4 +77,17 @@ fn listen_on(address: SocketAddr, reuse_port: bool) -> io::Result<(TcpListener, 
     let listener = TcpListener::from_std(socket.into())?;
     let port = listener.local_addr()?.port();
     Ok((listener, port))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_repeated_address_is_bound_once() {
+        let addresses = ["127.0.0.1:0", "[::ffff:127.0.0.1]:0", "127.0.0.1:0"];
+        let addresses = addresses.map(|address| address.parse().unwrap());
+        let (listeners, _) = listen_on_all(addresses.to_vec(), 0, false).unwrap();
+        assert_eq!(listeners.len(), 1);
+    }
 }
