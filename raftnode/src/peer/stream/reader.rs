@@ -197,6 +197,7 @@ impl StreamReader {
                 tracing::warn!(
                     local_member_id = %Hex(self.link.local_id),
                     remote_peer_id = %Hex(self.link.id),
+                    error = INCOMPATIBLE_VERSION,
                     "request sent was ignored by remote peer due to server version incompatibility"
                 );
                 PeerError::IncompatibleVersion
@@ -206,6 +207,8 @@ impl StreamReader {
                     local_member_id = %Hex(self.link.local_id),
                     local_member_cluster_id = %Hex(self.identity.cluster_id),
                     remote_peer_id = %Hex(self.link.id),
+                    // Start scripts, such as Bitnami's, wait for this field of etcd's line.
+                    error = CLUSTER_ID_MISMATCH,
                     "request sent was ignored by remote peer due to cluster ID mismatch"
                 );
                 PeerError::ClusterIdMismatch
