@@ -94,6 +94,7 @@ fn configure(
     let mut args = Vec::new();
     let mut without_flag = Vec::new();
     for Setting { key, flag, value } in read.known {
+        warnings.extend(Warning::if_empty(flag, &value));
         let known = table.get(flag);
         let is_default = matches!(&*value, "" | "0" | "0ns")
             && declaration(flag).is_some_and(|setting| setting.empty_key_is_default);
@@ -135,6 +136,9 @@ fn configure(
         given.union(&typed.given),
         &mut warnings,
     )?);
+    let typed_values =
+        (typed.args.iter()).filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
+    warnings.extend(typed_values.filter_map(|(flag, value)| Warning::if_empty(flag, value)));
     args.extend(typed.args.iter().filter(|arg| is_beside(arg)).cloned());
     let mut flags = Flags::read(&args).map_err(|e| wrong(reason(&e)))?;
     // A file may name other listeners without saying what to advertise.

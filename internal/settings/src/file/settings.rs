@@ -4,6 +4,8 @@
 //! 3.7. Go reads a value only into a field of its type: `name: 5` is an error, and a duration is a number of
 //! nanoseconds. It takes keys in any case and passes over those it does not know.
 
+use std::collections::BTreeMap;
+
 use super::yaml::{self, Value};
 use crate::flags::DECLARATIONS;
 use crate::known;
@@ -23,7 +25,7 @@ pub struct Setting {
 /// What a file says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// In the order of the file; the last of a name counts.
+    /// Sorted by key; the last of a name counts.
     pub known: Vec<Setting>,
     /// Keys that nothing reads.
     pub unknown: Vec<String>,
@@ -48,13 +50,17 @@ pub fn read(text: &str) -> Result<Settings, String> {
 impl Settings {
     /// Takes the entries of a block.
     fn take(&mut self, block: &str, entries: Vec<(String, Value)>) -> Result<(), String> {
-        for (key, value) in entries {
+        // etcd converts the mapping to JSON first. That keeps only the last value of a key, even an empty one or a whole
+        // block, and sorts the keys, which decides between spellings that differ in case.
+        for (key, value) in BTreeMap::from_iter(entries) {
             let key = format!("{block}{key}");
             let Some((flag, kind)) = field(&key) else {
                 self.unknown.push(key);
                 continue;
             };
             let value = match (kind, value) {
+                // The caller warns about this one.
+                (_, Value::Null) if flag == "join" => String::new(),
                 // It leaves the default.
                 (_, Value::Null) => continue,
                 (Block, Value::Map(entries)) => {

@@ -128,3 +128,17 @@ fn a_value_of_another_type_is_refused_with_its_key() {
         assert!(error.contains(what), "{text}: {error}");
     }
 }
+
+#[test]
+fn a_repeated_key_has_the_value_that_etcd_uses() {
+    assert_eq!(settings("data-dir: mine\ndata-dir:"), []);
+    assert_eq!(settings("name: 5\nname: a"), [("name", "a".to_owned())]);
+    assert_eq!(settings("name: a\nNAME: b").last().unwrap().1, "a");
+    let block = "client-transport-security";
+    assert_eq!(
+        settings(&format!(
+            "{block}: {{cert-file: a}}\n{block}: {{key-file: b}}"
+        )),
+        [("key-file", "b".to_owned())]
+    );
+}
