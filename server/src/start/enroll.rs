@@ -156,13 +156,14 @@ impl Enrollment {
             }
             Step::Add => {
                 network.block_on(check_peers(config, &network.client, &roster.cluster, 0))?;
+                // Each member checks its own connections before it accepts the change.
+                self.rounds += 1;
+                let url = roster.urls[self.rounds % roster.urls.len()].clone();
+                network.block_on(roster.check_quota(config, api, &url))?;
                 // After a crash, this tells the new learner from one that an operator has added.
                 if !RecoveryBug::JoinRecordedLate.is_enabled() {
                     record.write(&repair.fs, &repair.dir)?;
                 }
-                // Each member checks its own connections before it accepts the change.
-                self.rounds += 1;
-                let url = roster.urls[self.rounds % roster.urls.len()].clone();
                 match network.block_on(roster.add_learner(api, &url, own_urls.clone())) {
                     Ok(id) => id,
                     Err(error) => {

@@ -181,6 +181,27 @@ pub const RESTORED_DATABASE: &str = "this member was restored, but its database 
 pub const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
     member/wal, move the data directory aside too, and repeat the restore (varveutl snapshot restore)";
 pub const NO_DATA: &str = concat!(if_unmounted!(), "If its data is lost, ", replace!());
+pub const EMPTY_FOUNDER: &str = concat!(
+    if_unmounted!(),
+    "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
+    replace!(),
+    " and all members in --initial-cluster. If a quorum is lost for good, start the most recent intact member with \
+     --force-new-cluster. To create a new, empty cluster instead, use a new --initial-cluster-token"
+);
+pub const RESTORED_FOUNDER: &str = concat!(
+    "no data has been changed. To keep the running cluster's data, ",
+    replace!(),
+    " and all members in --initial-cluster. To use the restored data instead, stop the other members, start this one again, \
+     and let them join with empty directories"
+);
+pub const OTHER_LEADER: &str = concat!(
+    if_unmounted!(),
+    "Otherwise, keep its data directory, which may have writes that the other members lack (etcd-dump-db diff). To keep \
+     their data, ",
+    replace!(),
+    " and all members in --initial-cluster. To keep this member's data instead, stop the others for good, and start it once \
+     with --force-new-cluster"
+);
 pub const HAS_RUN: &str = concat!(
     if_unmounted!(),
     "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
@@ -250,5 +271,6 @@ pub const JOIN_MOVED: &str = "restore the earlier flags, or remove that member (
 pub const JOIN_ADVERTISE: &str = "set --advertise-host or --initial-advertise-peer-urls to an address that the members can reach";
 pub const JOIN_CREDENTIALS: &str = "with authentication enabled, --join needs the root user: put root.crt and root.key in --certs-dir, \
     or set --join-cert-file or --join-password-file";
+pub const JOIN_QUOTA: &str = "set --quota-backend-bytes to the value that the other members have";
 pub const JOIN_URLS: &str =
     "--join must list the client URLs of running members of one cluster, which needs a quorum";

@@ -2,13 +2,14 @@
 use futures_util::future::join_all;
 use varve_proto::etcdserverpb::{
     self, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
+    StatusRequest, StatusResponse,
 };
 use varve_proto::prost::Message;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_rpc::Method;
 use varve_state::StartError;
 
-use crate::config::{Config, InitialCluster, Url};
+use crate::config::{Config, EngineKind, InitialCluster, Url};
 use crate::member::remote;
 use crate::peers::client::PeerClient;
 use crate::peers::cluster_api::{CallError, ClusterApi};
@@ -142,6 +143,43 @@ impl Roster {
     pub(super) fn is_one_of_two(&self, id: Option<u64>) -> bool {
         let voters = || self.cluster.voters();
         voters().count() == 2 && voters().any(|voter| Some(voter.id) == id)
+    }
+
+    /// A member whose database exceeds its quota raises NOSPACE for the whole cluster.
+    pub(super) async fn check_quota(
+        &self,
+        config: &Config,
+        api: &dyn ClusterApi,
+        url: &str,
+    ) -> Result<(), Setback> {
+        let Some(quota) = config.quota_bytes() else {
+            return Ok(());
+        };
+        let status = call::<StatusResponse>(api, url, Method::Status, StatusRequest {}).await;
+        let status = status.map_err(|error| Setback::of_call(url, &error))?;
+        // A snapshot can include the free pages, which only `lsm` leaves out.
+        let size = match config.engine {
+            Some(EngineKind::Lsm) => status.db_size_in_use,
+            _ => status.db_size,
+        };
+        let exceeds_quota = |bytes: i64| u64::try_from(bytes).is_ok_and(|bytes| bytes > quota);
+        // With the same quota, this member is no worse off than the others. etcd reports it since 3.6.
+        let is_lower = status.db_size_quota <= 0 || exceeds_quota(status.db_size_quota);
+        if is_lower && exceeds_quota(size) {
+            let what = format!(
+                "the database of {url} has {size} bytes, but this member's quota is {quota}"
+            );
+            return Err(Setback::stop(&what, advice::JOIN_QUOTA));
+        }
+        if exceeds_quota(status.db_size_quota) {
+            tracing::warn!(
+                quota_bytes = quota,
+                cluster_quota_bytes = status.db_size_quota,
+                advice = advice::JOIN_QUOTA,
+                "this member's quota is lower than its peer's, and will limit the whole cluster"
+            );
+        }
+        Ok(())
     }
 
     /// Adds a learner through `url`, and returns its ID.

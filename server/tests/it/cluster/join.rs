@@ -259,3 +259,20 @@ fn a_refused_member_does_not_promote_an_operators_learner() {
     wait_logged(&group, seat, "added as a learner on purpose");
     assert_eq!(roles(&group), (1, 1));
 }
+
+#[test]
+fn a_member_whose_quota_is_too_low_does_not_add_itself() {
+    let mut group = cluster(vec![binary()], &["--backend=btree"]);
+    group.ctl(&[0], &["put", "large", &"x".repeat(100_000)]);
+    // This commits the write, so that the reported size includes it.
+    group.ctl(&[0], &["defrag"]);
+    let seat = joiner(&mut group, &[0]);
+    group.seats[seat]
+        .flags
+        .push("--quota-backend-bytes=90000".to_owned());
+    assert_fails(&mut group, seat, "quota is 90000");
+    assert_eq!(roles(&group), (1, 0));
+    group.seats[seat].flags.pop();
+    start(&mut group, seat);
+    assert_serves(&group, seat);
+}
