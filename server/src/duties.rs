@@ -36,6 +36,7 @@ pub(crate) mod lease_keeper;
 pub(crate) mod limits_file;
 mod logs;
 pub(crate) mod nospace;
+mod peer_flags;
 pub(crate) mod promotion;
 pub(crate) mod publish;
 pub(crate) mod quota_alarm;
@@ -78,6 +79,7 @@ pub(crate) fn after_joining(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
         promotion::run(core()).boxed(),
         shedding::run(core()).boxed(),
         scrub::run(core()).boxed(),
+        peer_flags::run(core()).boxed(),
     ];
     if let Some(every) = checks.periodic {
         tasks.push(corruption::run_periodic(core(), every).boxed());

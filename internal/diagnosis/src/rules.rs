@@ -156,6 +156,7 @@ pub fn diagnose_with_space(
     }
     found.extend(members::diagnose(members, &cluster));
     found.extend(identity::programs(members));
+    found.extend(members.iter().filter_map(identity::lacks_peers));
     found.extend(replication(members));
     found.extend(storage::diagnose(members, &cluster));
     found.sort_by_key(|finding| finding.weight);

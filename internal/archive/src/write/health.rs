@@ -16,6 +16,7 @@ pub struct Health {
     started_ms: u64,
     pub(super) verified: Mutex<Option<Confirmed>>,
     pub(super) failures: AtomicU64,
+    pub(super) competing: AtomicU64,
     /// Whether a base snapshot has been taken. Its upload may still be running.
     pub(super) has_base: AtomicBool,
 }
@@ -27,6 +28,7 @@ impl Health {
             clock,
             verified: Mutex::default(),
             failures: AtomicU64::default(),
+            competing: AtomicU64::default(),
             has_base: AtomicBool::default(),
         }
     }
@@ -43,6 +45,12 @@ impl Health {
             .lock()
             .map_or(self.started_ms, |verified| verified.time.monotonic_ms);
         Duration::from_millis(self.clock.monotonic_ms().saturating_sub(since))
+    }
+
+    /// The number of other current histories that this member has written, as of the last pruning.
+    #[doc(hidden)]
+    pub fn competing_histories(&self) -> u64 {
+        self.competing.load(Ordering::Relaxed)
     }
 
     /// The number of failed uploads, verifications and deletions.

@@ -1,6 +1,7 @@
 //! Enforces retention. Deletes nothing without a verified base, and nothing that another current history needs.
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use super::activity::Activity;
 use super::ancestry::predecessors;
@@ -78,6 +79,13 @@ impl Pruner {
                 "the archive also contains other current histories; a restore will need --timeline"
             );
         }
+        // Other clusters may share the archive.
+        let current = timelines.iter().find(|it| *it.name == *context.timeline);
+        let member_id = current.and_then(|it| it.member_id());
+        let forks = (competing.iter())
+            .filter(|other| other.timelines.iter().any(|it| it.member_id() == member_id));
+        let forks = forks.count() as u64;
+        context.health.competing.store(forks, Ordering::Relaxed);
         let scope = Scope::new(
             context,
             &self.activity,

@@ -110,3 +110,14 @@ pub(super) fn programs(members: &[Examined<'_>]) -> Vec<Finding> {
     });
     findings.collect()
 }
+
+/// A member that could not find its cluster again with an empty data directory.
+pub(super) fn lacks_peers(member: &Examined<'_>) -> Option<Finding> {
+    (member.gauge("varve_server_flags_lack_peers")? > 0.0).then(|| {
+        Finding::note(
+            format!("Member {}: its flags name none of its peers", member.name()),
+            "If it loses its data while they cannot reach it, it may create a second cluster.",
+        )
+        .step("Restart it with --join and the other members' client URLs, or with all members in --initial-cluster.")
+    })
+}

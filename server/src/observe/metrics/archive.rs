@@ -10,6 +10,7 @@ use varve_telemetry::Registrar;
 pub(super) struct Archive {
     behind: IntGauge,
     revision: IntGauge,
+    competing: IntGauge,
     failures: IntCounter,
     /// Set when the archiver starts. The lock also keeps concurrent scrapes from counting a failure twice.
     pub(super) health: Mutex<Option<Arc<Health>>>,
@@ -23,6 +24,7 @@ impl Archive {
                 "Age of the newest recovery point that was read back and verified from its base snapshot.",
             ),
             revision: r.gauge("varve_archive_restorable_revision", "Revision of the newest verified recovery point, or 0 if there is none."),
+            competing: r.gauge("varve_archive_competing_histories", "Other current histories in the archive that this member has written."),
             failures: r.counter("varve_archive_failures_total", "Failed archive uploads, verifications and deletions."),
             health: Mutex::default(),
         }
@@ -32,6 +34,8 @@ impl Archive {
     pub(super) fn refresh(&self) {
         if let Some(health) = &*self.health.lock() {
             self.behind.set(super::saturating(health.age().as_secs()));
+            self.competing
+                .set(super::saturating(health.competing_histories()));
             self.revision
                 .set(health.restorable().map_or(0, |position| position.revision));
             self.failures

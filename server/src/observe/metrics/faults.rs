@@ -48,6 +48,7 @@ impl Action {
 pub(crate) struct Faults {
     actions: IntCounterVec,
     disk_state: IntGauge,
+    pub(crate) flags_lack_peers: IntGauge,
     pub(crate) scrub_passes: IntCounter,
     pub(crate) scrub_deadline: IntGauge,
     pub(crate) hash_mismatch: IntGauge,
@@ -73,6 +74,7 @@ impl Faults {
         }
         Self {
             actions,
+            flags_lack_peers: r.gauge("varve_server_flags_lack_peers", "Whether neither --join nor --initial-cluster names another member of the cluster."),
             disk_state: r.gauge("varve_disk_state", "The WAL disk compared with the peers': 0 healthy, 1 slow, 2 stuck and shedding clients."),
             scrub_passes: r.counter("varve_scrub_passes_total", "Completed passes of the background scrub."),
             scrub_deadline: r.gauge("varve_scrub_deadline_timestamp_seconds", "When the next scrub pass should have ended; 0 if the scrub is off."),
