@@ -149,6 +149,8 @@ pub struct Config {
     /// The healthy voter with the highest priority leads. 0 marks an arbiter.
     pub leader_priority: u16,
     pub(crate) automation: Automation,
+    /// Whether the data directory was created for this run, so that the member cannot have had a cluster.
+    pub(crate) is_temporary: bool,
     /// Bytes per second that the scrub reads; 0 disables it.
     pub scrub_rate: u64,
     /// Maximum number of operations in a transaction.

@@ -2,6 +2,7 @@
 //!
 //! # Not here
 //! The raft messages themselves: `varve_raftnode`'s peer transport.
+pub(crate) mod callers;
 pub(crate) mod client;
 pub(crate) mod cluster_api;
 pub(crate) mod links;

@@ -48,6 +48,12 @@ pub enum RecoveryBug {
     AddedLearnerPromoted,
     /// `--join` adds a member again that was removed before it had a WAL.
     RemovedJoinerReturns,
+    /// Rule 7: an empty or restored sole voter does not listen for its cluster.
+    SoleVoterStartsAtOnce,
+    /// Rule 7: a sole voter keeps serving when another leader addresses it.
+    OtherLeaderIgnored,
+    /// Rule 7: the restore check discards the report that this member was removed.
+    RemovalDiscarded,
 }
 
 #[cfg(feature = "seeded-bugs")]

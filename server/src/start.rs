@@ -51,6 +51,7 @@ use crate::duties::unlisted_voters::UnlistedVoters;
 use crate::member::core::Core;
 use crate::member::events::EndingWatch;
 use crate::member::verdicts::PeerVerdicts;
+use crate::peers::callers::Callers;
 use crate::peers::client::PeerClient;
 use crate::peers::cluster_api::Grpc;
 use crate::peers::routes::Early;
@@ -150,17 +151,20 @@ impl Running {
 }
 
 /// Opens the data directory, repairing it if necessary, replays the log and starts the member's threads. `meanwhile` runs
-/// while the member waits for its peers; its argument is what to tell them. `is_stopped` ends that wait with an error.
+/// while the member waits for its peers; its argument is what to tell them, and it fills `callers`. `is_stopped`
+/// ends that wait with an error.
 pub(crate) fn start<'a>(
     config: &Config,
     storage: &Storage,
     runtime: &tokio::runtime::Handle,
     meanwhile: &dyn Fn(Early) -> Meanwhile<'a>,
+    callers: &Callers,
     is_stopped: &dyn Fn() -> bool,
 ) -> Result<Running, StartError> {
     let repair = Repair::new(config, storage);
     let (tls, timings, client) = peer_access(config)?;
-    let network = HttpNetwork::new(&repair, client, runtime, meanwhile);
+    let mut network = HttpNetwork::new(&repair, client, runtime, meanwhile);
+    network.callers = callers.clone();
     Archiving::prepare(config)?;
     repair.resume()?;
     let mut enrollment = Enrollment::default();

@@ -464,7 +464,7 @@ impl Member {
                 Some(Ending::Failed(why) | Ending::Damaged(why) | Ending::LogLost(why, _)) => {
                     Some(why)
                 }
-                _ => None,
+                other => other.and_then(|it| Some(it.into_result().err()?.to_string())),
             },
             snapshots_saved: self.parts.observer.snapshots_saved.load(Ordering::Relaxed),
         }

@@ -104,8 +104,8 @@ settings! {
         /// Leadership moves to the healthy voter with the highest priority, from 0 to 65535. A voter with 0 is an
         /// arbiter, which leads only when no other can
         leader_priority: u16 = "1", uint("N"), varve_only();
-        /// Automatic responses to faults to turn off, separated by commas: client_shedding, early_election,
-        /// leadership_transfer, lease_handover, proposal_retry (default: none)
+        /// Automatic responses to faults to turn off, separated by commas: archive_restore, client_shedding,
+        /// early_election, leadership_transfer, lease_handover, proposal_retry, restore_check (default: none)
         disable_actions: String, list("ACTION,..."), varve_only();
         /// Bytes per second at which the database is read back and verified in the background. 0 disables this and the
         /// hash comparison with peers

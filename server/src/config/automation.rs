@@ -2,22 +2,26 @@
 
 use varve_settings::ConfigError;
 
-/// The fields are named after the labels of `varve_automatic_actions_total`.
+/// An action that `varve_automatic_actions_total` counts is named after its label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Automation {
+    pub(crate) archive_restore: bool,
     pub(crate) client_shedding: bool,
     pub(crate) early_election: bool,
     pub(crate) leadership_transfer: bool,
     pub(crate) lease_handover: bool,
     pub(crate) proposal_retry: bool,
+    pub(crate) restore_check: bool,
 }
 
-const NAMES: [&str; 5] = [
+const NAMES: [&str; 7] = [
+    "archive_restore",
     "client_shedding",
     "early_election",
     "leadership_transfer",
     "lease_handover",
     "proposal_retry",
+    "restore_check",
 ];
 
 impl Automation {
@@ -35,18 +39,22 @@ impl Automation {
             )));
         }
         let [
+            archive_restore,
             client_shedding,
             early_election,
             leadership_transfer,
             lease_handover,
             proposal_retry,
+            restore_check,
         ] = NAMES.map(|name| !disabled.contains(&name));
         Ok(Self {
+            archive_restore,
             client_shedding,
             early_election,
             leadership_transfer,
             lease_handover,
             proposal_retry,
+            restore_check,
         })
     }
 }

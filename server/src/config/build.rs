@@ -238,6 +238,7 @@ pub(crate) fn build(
         auto_rejoin: flags.auto_rejoin(),
         serve_as_learner: flags.serve_as_learner(),
         leader_priority: flags.leader_priority(),
+        is_temporary: false,
         automation: super::Automation::without(
             flags.disable_actions.as_deref().unwrap_or_default(),
         )?,

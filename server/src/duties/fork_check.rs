@@ -112,8 +112,12 @@ impl ForkCheck {
     }
 
     /// Whether to believe the peer `id` that this member was removed.
-    pub(crate) fn trusts(&self, id: u64) -> bool {
-        self.restores.screen(|screen| screen.trusts(id))
+    pub(crate) fn accepts_removal(&self, id: u64) -> bool {
+        self.restores.screen(|screen| screen.accepts_removal(id))
+    }
+
+    pub(crate) fn is_forced(&self) -> bool {
+        self.restores.is_forced
     }
 
     fn passes_gate(&self, message: &Message) -> bool {

@@ -72,7 +72,9 @@ fn start(dir: &Path) -> Fallible<Server> {
     let builder = Server::builder()
         .data_dir(dir)
         .engine(EngineKind::Btree)
-        .flag("election-timeout", 50_000);
+        .flag("election-timeout", 50_000)
+        // Otherwise the first start would listen for that long.
+        .flag("force-new-cluster", !dir.join("member").exists());
     let server = builder
         .flag("bcrypt-cost", 4)
         .flag("unsafe-no-fsync", true)

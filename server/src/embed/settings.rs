@@ -150,6 +150,7 @@ impl Settings {
             ));
         };
         let config = &mut run.config;
+        config.is_temporary = matches!(self.directory, Directory::Temporary(_));
         config.data_dir = data_dir
             .ok_or_else(|| invalid("no data directory is set: call data_dir() or temporary()"))?;
         if self.custom_engine.is_some() && config.engine.replace(EngineKind::Custom).is_some() {

@@ -21,6 +21,7 @@ pub(crate) use listener::{PeerListener, answer_early};
 pub(crate) use varve::export_response;
 
 use crate::member::core::Core;
+use crate::peers::callers::Callers;
 use crate::peers::routes::{self, Early};
 use varve_rpc::{
     BodyError, HttpBody, HttpHandler, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
@@ -55,15 +56,16 @@ fn not_here(ctx: &RequestCtx) -> Status {
 }
 
 /// What the peer URL answers before there is a member.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct NothingYet {
     pub(crate) early: Early,
+    pub(crate) callers: Callers,
 }
 
 impl HttpHandler for NothingYet {
     fn handle(
         &self,
-        _: Request<HttpBody>,
+        request: Request<HttpBody>,
         _: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
         let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, "the member is starting");
@@ -82,7 +84,15 @@ impl HttpHandler for NothingYet {
         // A later request on this connection would get an outdated response.
         let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(header::CONNECTION, close);
-        Box::pin(ready(answer))
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            if is_raft(head.uri.path()) {
+                // A leader that sends larger messages also sends heartbeats.
+                let body = read_body(body).await.unwrap_or_default();
+                self.callers.record(&head.headers, &body);
+            }
+            answer
+        })
     }
 }
 
@@ -153,6 +163,10 @@ impl PeerHttp {
     }
 }
 
+fn is_raft(path: &str) -> bool {
+    path == "/raft" || path.starts_with("/raft/")
+}
+
 /// An error or a word as Go writes it.
 fn text(status: StatusCode, text: &str) -> Response<HttpBody> {
     let mut response = answer(status, "text/plain; charset=utf-8", format!("{text}\n"));
@@ -208,9 +222,8 @@ impl HttpHandler for PeerHttp {
         mut request: Request<HttpBody>,
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
-        let path = request.uri().path();
         if let Some(peers) = &self.peers
-            && (path == "/raft" || path.starts_with("/raft/"))
+            && is_raft(request.uri().path())
         {
             if let Some(socket) = &self.socket {
                 request.extensions_mut().insert(socket.clone());

@@ -12,6 +12,7 @@ use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
 use varve_state::StartError;
 use varve_state::apply::ApplyObserver;
 use varve_state::apply::waiters::Waiters;
+use varve_state::directory::advice;
 
 use crate::config::Automation;
 use crate::member::digest::Pins;
@@ -66,6 +67,8 @@ pub(crate) enum Ending {
     Damaged(String),
     /// It has lost entries that it acknowledged. The leader has committed up to this index.
     LogLost(String, u64),
+    /// It is the only voter, but the member with this ID also leads its cluster.
+    OtherLeader(u64),
     /// The cluster goes on without it, for good: a clean end.
     Removed,
 }
@@ -97,6 +100,13 @@ impl Ending {
             Self::Failed(why) => Err(StartError::Other(why)),
             Self::Damaged(why) => Err(StartError::Damaged(why)),
             Self::LogLost(why, _) => Err(StartError::LogLost(why)),
+            Self::OtherLeader(id) => Err(StartError::unrecovered(
+                None,
+                format!(
+                    "this member is the only voter, but another leader of its cluster ({id:x}) has addressed it"
+                ),
+                advice::OTHER_LEADER,
+            )),
             Self::Removed => Ok(()),
         }
     }

@@ -10,8 +10,9 @@ use varve_proto::raftpb::ConfChangeType;
 use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
 
 use crate::member::core::Core;
+use crate::member::remote;
 use crate::observe::metrics::Action;
-use crate::peers::routes::{self, RejoinRequest, RejoinResponse};
+use crate::peers::routes::{self, Early, RejoinRequest, RejoinResponse};
 
 /// How long to wait for a quorum before responding from local state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -304,7 +305,24 @@ impl Core {
         matches!(read.await, Ok(Ok(())))
     }
 
+    /// Whether the requester is the process at its peer URLs. A clone at another address has the same flags and IDs, and
+    /// would replace the intact member as soon as that restarts.
+    async fn reaches_requester(&self, request: &RejoinRequest) -> bool {
+        let probes = request.peer_urls.iter().map(async |url| {
+            let response = self
+                .peer_client()
+                .get(url, "/members", self.config().request_timeout());
+            let found = Early::of(&response.await.ok()?)?;
+            request
+                .early
+                .is_none_or(|early| early == found)
+                .then_some(())
+        });
+        remote::first(probes.collect::<Vec<_>>()).await.is_some()
+    }
+
     pub(crate) async fn rejoin(&self, request: &RejoinRequest) -> RejoinResponse {
+        let is_reached = self.reaches_requester(request).await;
         let host = RunningHost::new(self).await;
         let has_quorum = self.has_quorum().await;
         loop {
@@ -317,6 +335,9 @@ impl Core {
             let valid = self.valid_peer_urls(&request.peer_urls).await;
             if !valid.is_ok_and(|urls| urls == request.peer_urls) {
                 return RejoinResponse::Wait("not every member can parse these peer URLs; check --initial-advertise-peer-urls".to_owned());
+            }
+            if !is_reached {
+                return RejoinResponse::Wait("this process is not reachable at its advertised peer URLs; if it is a copy of a member, stop it".to_owned());
             }
             for (kind, id, context) in changes {
                 tracing::warn!(peer_urls = request.peer_urls.join(","), change = kind.as_str_name(), member_id = %format_args!("{id:x}"), "replacing a member that lost its WAL");

@@ -12,7 +12,7 @@ use varve_raftnode::membership::Member;
 pub(crate) use varve_state::directory::evidence::Origin;
 use varve_state::log_check::Lineage;
 
-use super::client::{PeerClient, PeerError};
+use super::client::{Answer, PeerClient, PeerError};
 
 pub(crate) const PREFIX: &str = "/varve/";
 pub(crate) const CONFIRM: &str = "/varve/confirm";
@@ -28,6 +28,8 @@ pub(crate) const SUMMARY: &str = "/varve/summary";
 pub(crate) const VERDICT: &str = "/varve/verdict";
 
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
+/// The sender's peer URLs, on every request of the Raft transport.
+pub(crate) const PEER_URLS: &str = "x-peerurls";
 /// Set on the 503 of a starting member that has never had any data.
 pub(crate) const NO_DATA: &str = "x-varve-no-data";
 /// Set on the 503 of a starting member that is examining its WAL: a [`Starting`] as JSON.
@@ -84,6 +86,9 @@ pub(crate) struct RejoinRequest {
     /// Its `--max-learners`.
     #[serde(default)]
     pub(crate) max_learners: Option<usize>,
+    /// What it reports at its peer URLs meanwhile. Varve 0.3 omits this.
+    #[serde(default)]
+    pub(crate) early: Option<Early>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -100,7 +105,7 @@ pub(crate) enum RejoinResponse {
 }
 
 /// What a member tells its peers before it runs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Early {
     Unknown,
     NoData,
@@ -110,6 +115,17 @@ pub(crate) enum Early {
 }
 
 impl Early {
+    /// Returns `None` unless the response is from a member that is starting.
+    pub(crate) fn of(response: &Answer) -> Option<Self> {
+        let no_data = response.header(NO_DATA).map(|_| Self::NoData);
+        let has_log = || serde_json::from_str(response.header(STARTING)?).ok();
+        let has_run = || response.header(HAS_RUN)?.parse().ok();
+        let early = no_data
+            .or(has_log().map(Self::HasLog))
+            .or(has_run().map(Self::HasRun));
+        (response.status == StatusCode::SERVICE_UNAVAILABLE).then(|| early.unwrap_or(Self::Unknown))
+    }
+
     /// Whether the member has data of a cluster that ran with this token.
     pub(crate) fn has_run_with(self, token: u64) -> bool {
         match self {

@@ -15,6 +15,8 @@ use crate::duties::fork_check::ForkCheck;
 use crate::member::copy;
 use crate::member::events::Ending;
 use crate::observe::metrics::Metrics;
+use crate::peers::callers::is_from_leader;
+use crate::seeded::RecoveryBug;
 
 /// Hands messages to the raft thread, and knows who was removed.
 pub(crate) struct MemberHost {
@@ -50,12 +52,31 @@ impl MemberHost {
             fork_check,
         }
     }
+
+    /// The only voter is in every quorum, so a second leader proves a second cluster. Raft notices that only at some
+    /// indexes and terms. A member that merely replays an early membership does not lead.
+    fn is_other_leader(&self, message: &Message) -> bool {
+        is_from_leader(message)
+            && self
+                .cluster
+                .read()
+                .voters()
+                .map(|it| it.id)
+                .eq([self.local_id])
+            && self.node.status().leader == self.local_id
+            && !self.fork_check.is_forced()
+            && !RecoveryBug::OtherLeaderIgnored.is_enabled()
+    }
 }
 
 impl PeerHost for MemberHost {
     fn receive(&self, message: Message) -> Result<(), ReceiveError> {
         if self.cluster.read().is_removed(message.from) {
             return Err(ReceiveError::Removed);
+        }
+        if self.is_other_leader(&message) {
+            Ending::OtherLeader(message.from).report(&self.ending);
+            return Ok(());
         }
         if message.to != self.local_id {
             return Err(ReceiveError::NotForUs);
@@ -111,9 +132,8 @@ impl PeerHost for MemberHost {
         Ending::Removed.report(&self.ending);
     }
 
-    /// A restore brings back IDs that the old cluster had removed.
     fn removed_by(&self, id: u64) {
-        if self.fork_check.trusts(id) {
+        if self.fork_check.accepts_removal(id) {
             self.removed_from_cluster();
         }
     }

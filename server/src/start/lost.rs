@@ -83,10 +83,13 @@ impl Timelines {
         let mut histories = self.archive.histories();
         histories.retain(|history| history.superseded_by.is_none());
         let described: Vec<_> = histories.iter().map(ToString::to_string).collect();
-        let cause = format!(
+        let mut cause = format!(
             "the archive may hold this member's data ({})",
             described.join("; ")
         );
+        if !config.automation.archive_restore {
+            cause += ", and --disable-actions has archive_restore";
+        }
         let (choice, name) = match &histories[..] {
             [only] => ("", only.name.as_str()),
             _ => ("choose one of these timelines as NAME and ", "NAME"),

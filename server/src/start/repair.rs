@@ -14,6 +14,7 @@ mod evidence;
 mod execute;
 mod explain;
 mod findings;
+mod listen;
 mod network;
 mod sources;
 mod startup;

@@ -16,9 +16,9 @@ use varve_snap::Snapshotter;
 use varve_state::StartError;
 
 use super::executor::Executor;
-use super::network::{Content, Outbox, collect, respond};
+use super::network::{Content, Outbox, collect, respond, respond_early};
 use super::{Call, Member, Reply, poll};
-use crate::listen::peer_http::{NothingYet, export_response};
+use crate::listen::peer_http::export_response;
 use crate::peers::client::PeerClient;
 use crate::peers::cluster_api::{CallError, ClusterApi};
 use crate::peers::routes::{self, Early};
@@ -83,7 +83,8 @@ pub(super) fn network<'a>(
 ) -> Result<HttpNetwork<'a>, StartError> {
     let (outbox, executor, peers) = (Outbox::default(), Executor::new(0)?, RefCell::new(peers));
     let client = PeerClient::new(outbox.clone());
-    let wait: Wait<'a> = Box::new(move |_, mut future| {
+    let own_urls = repair.own_urls();
+    let wait: Wait<'a> = Box::new(move |early, mut future| {
         let _entered = executor.enter();
         while future
             .as_mut()
@@ -96,8 +97,14 @@ pub(super) fn network<'a>(
             }
             for message in messages {
                 if let Content::Request(request) = message.content
-                    && let Some(response) =
-                        exchange(*peers.borrow_mut(), &message.url, request, &executor)
+                    && let Some(response) = exchange(
+                        *peers.borrow_mut(),
+                        &message.url,
+                        request,
+                        &executor,
+                        &own_urls,
+                        early,
+                    )
                 {
                     let _canceled = message.requester.send(Some(response));
                 }
@@ -133,11 +140,14 @@ impl ClusterApi for PeerClient {
     }
 }
 
+/// The requesting process has `own_urls`, and reports `early` there.
 fn exchange(
     peers: &mut dyn Peers,
     url: &str,
     request: Request<Bytes>,
     executor: &std::sync::Arc<Executor>,
+    own_urls: &[String],
+    early: Early,
 ) -> Option<Response<Bytes>> {
     let path = request.uri().path().to_owned();
     if path == routes::SNAPSHOT
@@ -146,8 +156,7 @@ fn exchange(
         return collect(export_response(&snapshot, state)).now_or_never()?;
     }
     let Some(member) = peers.member(url) else {
-        let early = peers.announcement(url)?.0;
-        return respond(NothingYet { early }, request).now_or_never()?;
+        return respond_early(peers.announcement(url)?.0, request);
     };
     let without_quorum = (path == routes::HISTORY && !member.is_simulated)
         .then(|| respond(member.peer_http.clone(), request.clone()));
@@ -160,7 +169,12 @@ fn exchange(
         Ok(method) => member.serve_client(method, request.into_body(), send),
         Err(_) => member.serve_peer(request, send),
     }
+    // The host of a rejoin calls back, and `peers` cannot reach a process while that runs.
+    let is_reachable = |url: &&String| path == routes::REJOIN && peers.member(url).is_none();
+    let own_url = own_urls.iter().find(is_reachable);
+    *member.outbox.starting.lock() = own_url.map(|url| (url.clone(), early));
     member.run_with(peers);
+    *member.outbox.starting.lock() = None;
     let mut call: Call = Box::pin(async { Ok(is_done.await.map_err(|_| RpcError::Stopped)?) });
     if poll(&mut call).or_else(|| peers.complete(call)).is_some() {
         return response.try_recv().ok();

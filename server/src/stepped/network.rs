@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::{Request, Response};
@@ -16,8 +17,11 @@ use varve_raftnode::{PeerError, PeerFigures, PeerHost};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use super::Member;
+use crate::listen::peer_http::NothingYet;
+use crate::peers::callers::Callers;
 use crate::peers::client::{Download, PeerTransport};
 use crate::peers::links::Links;
+use crate::peers::routes::Early;
 
 /// How long it takes to notice that a peer does not respond at all.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -52,12 +56,16 @@ impl PeerMessage {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Outbox(Arc<Mutex<Vec<PeerMessage>>>);
+pub(super) struct Outbox {
+    messages: Arc<Mutex<Vec<PeerMessage>>>,
+    /// The URL and the report of a starting process that responds at once.
+    pub(super) starting: Arc<Mutex<Option<(String, Early)>>>,
+}
 
 impl Outbox {
     /// The messages are sorted, because tasks that wait on one channel wake in random order.
     pub(super) fn take(&self) -> Vec<PeerMessage> {
-        let mut messages = std::mem::take(&mut *self.0.lock());
+        let mut messages = std::mem::take(&mut *self.messages.lock());
         messages.sort_by_cached_key(|message| {
             let path = match &message.content {
                 Content::Request(request) => request.uri().path(),
@@ -70,7 +78,7 @@ impl Outbox {
 
     fn push(&self, url: &str, content: Content, requester: Requester) {
         let url = url.to_owned();
-        self.0.lock().push(PeerMessage {
+        self.messages.lock().push(PeerMessage {
             url,
             content,
             requester,
@@ -87,7 +95,10 @@ impl PeerTransport for Outbox {
     ) -> BoxFuture<'a, Result<Response<Bytes>, PeerError>> {
         Box::pin(async move {
             let (requester, response) = oneshot::channel();
-            self.push(url, Content::Request(request), requester);
+            match self.starting.lock().as_ref().filter(|(at, _)| at == url) {
+                Some((_, early)) => drop(requester.send(respond_early(*early, request))),
+                None => self.push(url, Content::Request(request), requester),
+            }
             let failure = match tokio::time::timeout(timeout, response).await {
                 Ok(Ok(Some(response))) => return Ok(response),
                 Ok(Ok(None)) => {
@@ -134,6 +145,11 @@ pub(super) async fn respond(
             .boxed_unsync()
     });
     collect(handler.handle(request, Peer::default()).await).await
+}
+
+pub(super) fn respond_early(early: Early, request: Request<Bytes>) -> Option<Response<Bytes>> {
+    let callers = Callers::default();
+    respond(NothingYet { early, callers }, request).now_or_never()?
 }
 
 pub(super) async fn collect(response: Response<HttpBody>) -> Option<Response<Bytes>> {

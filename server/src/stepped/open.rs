@@ -120,6 +120,8 @@ pub(super) fn config(settings: &Settings) -> Result<Config, StartError> {
         initial_cluster_is_new: !settings.initial.is_empty(),
         // It needs the connections, which only a simulation reports.
         strict_reconfig_check: false,
+        // Only a simulation delivers messages to a process that is starting.
+        is_temporary: true,
         ..defaults()?.clone()
     };
     config.depends_on_compat.compat = false;

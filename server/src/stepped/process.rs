@@ -6,6 +6,8 @@ use std::time::Duration;
 use varve_archive::{Archiver, Clock, Policy, Repository};
 use varve_backend::ScrubPosition;
 use varve_mvcc::Store;
+use varve_proto::prost::Message as _;
+use varve_proto::raftpb::Message;
 use varve_raftnode::{Role, StateMachine, Transport};
 use varve_state::StartError;
 use varve_vfs::DynFs;
@@ -19,7 +21,8 @@ use crate::duties::promotion::promotes_itself;
 use crate::duties::{scrub, versions};
 use crate::member::core::Core;
 use crate::member::events::Ending;
-use crate::peers::routes::Early;
+use crate::peers::callers::Callers;
+use crate::peers::routes::{self, Early};
 use crate::start::archiving::archiver;
 use crate::start::enroll::Enrollment;
 use crate::start::join::FirstStart;
@@ -79,6 +82,7 @@ pub struct Process {
     /// `None` before the first round.
     enrollment: Option<Enrollment>,
     early: Early,
+    callers: Callers,
     simulation: Option<Simulation>,
     member: Option<Member>,
     archiver: Option<Archiver>,
@@ -140,6 +144,7 @@ impl Process {
             transport,
             enrollment: None,
             early: Early::Unknown,
+            callers: Callers::default(),
             simulation: None,
             member: None,
             archiver: None,
@@ -157,6 +162,7 @@ impl Process {
         self.config.leader_priority = simulation.leader_priority;
         self.config.serve_as_learner = simulation.serve_as_learner;
         self.config.strict_reconfig_check = simulation.strict_reconfig_check;
+        self.config.is_temporary = false;
         self.settings.seeded = simulation.seeded;
         self.simulation = Some(simulation);
         self
@@ -189,7 +195,8 @@ impl Process {
             Some(enrollment) => enrollment,
             None => repair.resume().map(|_| Enrollment::default())?,
         };
-        let network = network(&repair, peers)?;
+        let mut network = network(&repair, peers)?;
+        network.callers = self.callers.clone();
         while let Some(recovered) =
             enrollment.recover(&repair, (&network, &network.client), waited)?
         {
@@ -275,6 +282,17 @@ impl Process {
     /// What it tells its peers until it runs.
     pub fn announcement(&self) -> Announcement {
         Announcement(self.early)
+    }
+
+    /// Delivers a Raft message from the peer URL `sender` before the member runs.
+    #[doc(hidden)]
+    pub fn receive_early(&self, cluster_id: u64, sender: &str, message: &Message) {
+        let request = http::Request::builder()
+            .header(routes::CLUSTER_ID, format!("{cluster_id:x}"))
+            .header(routes::PEER_URLS, sender);
+        if let Some(headers) = request.headers_ref() {
+            self.callers.record(headers, &message.encode_to_vec());
+        }
     }
 
     /// The member, once it runs.

@@ -18,6 +18,7 @@ mod downgrade;
 mod engines;
 mod failover;
 mod faults;
+mod founder;
 mod given_up;
 pub(crate) mod group;
 mod in_turn;

@@ -74,6 +74,9 @@ bugs! {
     a_wal_of_another_history: FingerprintIgnored, Recovery, 25, "state machine safety:";
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 13, "has revision 1";
     an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 17, "keeps running beside";
+    a_founder_that_does_not_listen: SoleVoterStartsAtOnce, Recovery, 4, "starts a second cluster";
+    a_founder_that_ignores_the_leader: OtherLeaderIgnored, Recovery, 4, "in a second cluster";
+    a_discarded_removal: RemovalDiscarded, Recovery, 2, "in a second cluster";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
     a_join_that_is_recorded_late: JoinRecordedLate, Recovery, 1, "not healthy";
     a_promotion_of_an_operators_learner: AddedLearnerPromoted, Recovery, 1, "promoted itself";

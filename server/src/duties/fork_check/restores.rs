@@ -15,6 +15,7 @@ use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
 use varve_state::StartError;
+use varve_state::directory::advice;
 use varve_state::directory::evidence::{Depth, FIRST_TERM, LogScan, Overlap};
 use varve_state::log_check::Lineage;
 
@@ -62,7 +63,7 @@ pub(super) struct RestoreCheck {
     at_start: (Lineage, bool),
     /// Whether the WAL has the whole history so far, but no committed request.
     awaits_request: bool,
-    is_forced: bool,
+    pub(super) is_forced: bool,
 }
 
 impl RestoreCheck {
@@ -146,6 +147,12 @@ impl RestoreCheck {
     }
 
     fn refusal(&self, core: &Core) -> Option<StartError> {
+        if let Some(id) = self.screen(|screen| screen.removed_by) {
+            let reason = format!(
+                "the member has been permanently removed from the cluster of {id:x}, which has a quorum and another history"
+            );
+            return Some(StartError::unrecovered(None, reason, advice::REMOVED));
+        }
         let mut others: Vec<_> = core.cluster().read().voters().map(|m| m.id).collect();
         let quorum = others.len() / 2 + 1;
         self.screen(|screen| others.retain(|id| screen.relation(*id) == Some(Relation::Different)));
@@ -216,15 +223,18 @@ impl RestoreCheck {
             leader.mark_unchanged();
             waiting_since = is_waiting().then(|| waiting_since.unwrap_or_else(Instant::now));
             let member = core.cluster().read().member(id).cloned();
-            let (relation, rest) = match member {
-                _ if is_bypassed() => (Relation::Unknown, Duration::ZERO),
-                Some(member) => self.examine(core, &member, &mut excluded, deliver).await,
+            let (relation, rest) = match &member {
+                _ if is_bypassed(core) => (Relation::Unknown, Duration::ZERO),
+                Some(member) => self.examine(core, member, &mut excluded, deliver).await,
                 None if waiting_since.is_some() => {
                     (self.examine_unlisted(core, id).await, Duration::ZERO)
                 }
                 None => return id,
             };
             self.settle(id, relation, deliver);
+            if let Some(member) = member.filter(|_| relation == Relation::Different) {
+                self.check_removal(core, &member).await;
+            }
             if let Some(since) = waiting_since.filter(|_| is_waiting()) {
                 let patience = self.patience(core);
                 if patience.is_zero() || self.screen(|screen| screen.retry(id)) {
@@ -254,6 +264,18 @@ impl RestoreCheck {
                 Ok(()) = leader.changed() => {}
                 () = sleep(pause) => {}
             }
+        }
+    }
+
+    /// etcd stops at any report of its removal. Ignoring one is safe only while the other history cannot serve.
+    async fn check_removal(&self, core: &Core, peer: &Member) {
+        if self.screen(|screen| screen.removals.remove(&peer.id))
+            && exchange(core, peer, true)
+                .await
+                .is_ok_and(|it| it.theirs.is_current)
+        {
+            self.screen(|screen| screen.removed_by = Some(peer.id));
+            self.news.send_replace(());
         }
     }
 
@@ -449,8 +471,10 @@ async fn exchange(core: &Core, peer: &Member, checks_quorum: bool) -> Result<Exc
 }
 
 /// This check would hide the seeded bug in the one at startup.
-fn is_bypassed() -> bool {
-    RecoveryBug::OldMemberAdmitted.is_enabled() || RecoveryBug::RestoreBesideCluster.is_enabled()
+fn is_bypassed(core: &Core) -> bool {
+    !core.config().automation.restore_check
+        || RecoveryBug::OldMemberAdmitted.is_enabled()
+        || RecoveryBug::RestoreBesideCluster.is_enabled()
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
 
 use super::lineage::Relation;
+use crate::seeded::RecoveryBug;
 
 /// Raft repeats the messages that exceed these limits.
 const MAX_HELD: usize = 256;
@@ -26,6 +27,10 @@ pub(super) struct Screen {
     relations: BTreeMap<u64, Relation>,
     /// The undecided peers that have sent something, and whether they have since the last [`retry`](Self::retry).
     waiting: BTreeMap<u64, bool>,
+    /// The peers whose report of this member's removal has been neither accepted nor checked.
+    pub(super) removals: BTreeSet<u64>,
+    /// A peer of another history that has removed this member, and has a quorum.
+    pub(super) removed_by: Option<u64>,
     held: VecDeque<Message>,
     has_news: bool,
 }
@@ -49,6 +54,18 @@ impl Screen {
             self.has_news |= self.waiting.insert(id, true).is_none();
         }
         !self.is_waiting(id)
+    }
+
+    /// A restore revives IDs that the old cluster had removed, so only a restored member has reason to doubt a removal.
+    pub(super) fn accepts_removal(&mut self, id: u64) -> bool {
+        if RecoveryBug::RemovalDiscarded.is_enabled() {
+            return self.trusts(id);
+        }
+        let is_accepted = !self.holds_all || self.trusts(id);
+        if !is_accepted {
+            self.removals.insert(id);
+        }
+        is_accepted
     }
 
     pub(super) fn admits(&mut self, message: &Message) -> bool {

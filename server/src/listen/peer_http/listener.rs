@@ -14,6 +14,7 @@ use varve_raftnode::DirectIo;
 use varve_rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
 use super::{NoServices, NothingYet, PeerHttp};
+use crate::peers::callers::Callers;
 use crate::peers::routes::Early;
 
 /// How long connections may go on once the server stops.
@@ -34,11 +35,15 @@ pub(crate) struct PeerListener {
 ///
 /// Those connections stay open for [`EARLY_GRACE`] after the future is dropped. An empty peer would take a reset for a member
 /// that is down, and could bootstrap a new cluster.
-pub(crate) async fn answer_early(listeners: &[PeerListener], early: Early) -> Infallible {
+pub(crate) async fn answer_early(
+    listeners: &[PeerListener],
+    early: Early,
+    callers: &Callers,
+) -> Infallible {
     join_all(
         listeners
             .iter()
-            .map(|listener| listener.answer_early(early)),
+            .map(|listener| listener.answer_early(early, callers.clone())),
     )
     .await;
     pending().await
@@ -64,11 +69,11 @@ impl Drop for Lingering {
 }
 
 impl PeerListener {
-    async fn answer_early(&self, early: Early) {
+    async fn answer_early(&self, early: Early, callers: Callers) {
         let options = ConnOptions::default();
         let endpoint = Endpoint::new(
             Arc::new(NoServices),
-            Arc::new(NothingYet { early }),
+            Arc::new(NothingYet { early, callers }),
             options,
         );
         let mut open = Lingering {

@@ -10,6 +10,7 @@ use varve_state::directory::evidence::{
 
 use super::Repair;
 use super::evidence::{Archived, Flags, Progress, Seen, Source};
+use super::listen::Listening;
 use crate::peers::routes::{Early, Starting};
 use crate::seeded::RecoveryBug;
 use crate::start::lost::Timelines;
@@ -31,6 +32,8 @@ pub(crate) struct Case {
     pub(super) cause: Option<StartError>,
     /// The peer URLs of each other member.
     pub(super) peers: Vec<Vec<String>>,
+    /// Set until a sole voter has listened for its cluster.
+    pub(super) listening: Option<Listening>,
     /// What the archive has for an empty member, or why it is unusable.
     pub(super) archive: Option<Result<Timelines, StartError>>,
     /// Why the WAL and the archive have failed as sources, and why peers have in the latest round.
@@ -128,7 +131,12 @@ impl Repair<'_> {
         let is_wal_proven =
             found.is_wal_proven() || ignores_extent && scan.origin() == Origin::Empty;
         let may_restore = config.archive.is_some() && config.initial_cluster_is_new && !has_wal;
+        let peers = self.peers_of(&found);
+        let sole_voter_of = self.sole_voter_of(&found).filter(|_| !is_forced);
+        let had_peers = found.local.finding == Finding::LostEntries
+            || found.local.has_no_data() && !peers.is_empty();
         let progress = Progress {
+            is_contested: sole_voter_of.is_some() && had_peers,
             source: is_wal_proven
                 .then_some(Source::Wal)
                 .or(self.archive_source()),
@@ -155,12 +163,15 @@ impl Repair<'_> {
         Ok(Some(Case {
             flags: Flags {
                 auto_repair,
+                restores_archive: config.automation.archive_restore,
+                checks_restore: config.automation.restore_check,
                 auto_rejoin: config.auto_rejoin,
                 force_new_cluster: is_forced,
                 founds_cluster: config.initial_cluster_is_new,
                 is_declared_existing: config.is_declared_existing(),
             },
-            peers: self.peers_of(&found),
+            peers,
+            listening: sole_voter_of.and_then(|id| self.listening(&found, id)),
             found,
             progress,
             volumes,
@@ -198,7 +209,7 @@ impl Repair<'_> {
     }
 
     /// The current members' URLs. The flags can be out of date, so they count only if the files lack a member's URLs.
-    fn peers_of(&self, found: &Examination) -> Vec<Vec<String>> {
+    pub(super) fn peers_of(&self, found: &Examination) -> Vec<Vec<String>> {
         let members = found.members();
         let own_id = found
             .scan

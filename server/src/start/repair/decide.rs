@@ -51,6 +51,8 @@ pub(crate) enum Reason {
     Log,
     /// The member has no data, and its cluster is not known to be new.
     NoData,
+    /// The member would elect itself beside the cluster that it belongs to.
+    NotAlone,
     Removed,
     /// The member has no data, and cannot tell whether the cluster at its peers' URLs is its own.
     OtherToken,
@@ -99,6 +101,9 @@ pub(crate) fn decide(evidence: &Evidence) -> Plan {
         (Log::Intact, Finding::Replaced) => evidence.without_log(),
         (Log::Intact, _) => evidence.with_log(),
     };
+    if evidence.would_split_cluster(plan) {
+        return Plan::Stop(Reason::NotAlone);
+    }
     let is_repair = matches!(
         plan,
         Plan::Copy(_) | Plan::Fetch(_) | Plan::Rebuild(_) | Plan::Rejoin(_)
@@ -139,6 +144,18 @@ impl Evidence {
         }
     }
 
+    /// Only the peers can refute that a sole voter has a cluster, so having none to ask refutes nothing.
+    fn would_split_cluster(&self, plan: Plan) -> bool {
+        let runs_alone = !matches!(
+            plan,
+            Plan::Stop(_) | Plan::Wait | Plan::Join(_) | Plan::Fetch(_) | Plan::Rejoin(_)
+        );
+        let is_gone = |peer: &Peer| matches!(peer, Peer::Empty | Peer::Foreign);
+        let is_refuted =
+            self.local.has_no_data() && !self.peers.is_empty() && self.peers.iter().all(is_gone);
+        self.progress.is_contested && runs_alone && !is_refuted
+    }
+
     fn wait_or(&self, limit: Duration, plan: Plan) -> Plan {
         if self.waited < limit {
             Plan::Wait
@@ -155,7 +172,9 @@ impl Evidence {
         match self.progress.archive {
             _ if asks_first && plan != Plan::Start => plan,
             Archived::Unread => Plan::ReadArchive,
-            Archived::Own if self.peers.is_empty() => Plan::RestoreArchive,
+            Archived::Own if self.peers.is_empty() && self.flags.restores_archive => {
+                Plan::RestoreArchive
+            }
             Archived::Own | Archived::Unclear => Plan::Stop(Reason::Archive),
             Archived::Nothing if is_unfinished => Plan::Stop(Reason::RestoreUnfinished),
             Archived::Nothing => plan,
@@ -310,6 +329,9 @@ impl Evidence {
 
     /// A restored member has the IDs of the cluster that it replaces, whose leader would overwrite it.
     fn after_restore(&self) -> Plan {
+        if !self.flags.checks_restore {
+            return self.with_log();
+        }
         if self.any(|peer| peer.listing.has_run())
             && !RecoveryBug::RestoreBesideCluster.is_enabled()
         {

@@ -30,6 +30,8 @@ pub(crate) enum Seen {
 pub(crate) struct Flags {
     pub(crate) auto_repair: bool,
     pub(crate) auto_rejoin: bool,
+    pub(crate) restores_archive: bool,
+    pub(crate) checks_restore: bool,
     pub(crate) force_new_cluster: bool,
     /// `--initial-cluster-state=new`.
     pub(crate) founds_cluster: bool,
@@ -44,6 +46,8 @@ pub(crate) struct Progress {
     pub(crate) source: Option<Source>,
     pub(crate) archive: Archived,
     pub(crate) seen: Seen,
+    /// Whether this member would be the only voter, although its cluster has shown that it has others.
+    pub(crate) is_contested: bool,
     /// Whether the member was repaired too often without becoming ready.
     pub(crate) is_exhausted: bool,
     /// Whether this start has failed too often to open the same files.

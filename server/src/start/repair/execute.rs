@@ -41,6 +41,10 @@ impl Repair<'_> {
         network: &dyn Network,
         waited: Duration,
     ) -> Result<Option<Recovered>, StartError> {
+        network.announce(case.early(self.token_hash()));
+        if self.listens(case, network, waited) {
+            return Ok(None);
+        }
         let mut survey = self.survey(case, network, waited);
         case.peer_failures.clear();
         case.progress = survey.evidence.progress;
@@ -281,6 +285,7 @@ impl Repair<'_> {
     /// Removing a voter cannot be undone, so the files are known to be movable before the cluster is asked.
     fn rejoin(&self, case: &mut Case, peer: &Reached, network: &dyn Network) -> Outcome {
         case.log_begin();
+        let early = Some(case.early(self.token_hash()));
         let found = &mut case.found;
         let (local, old_id) = (
             found.local,
@@ -300,6 +305,7 @@ impl Repair<'_> {
                 .member_id()
                 .or(old_id.filter(|_| local.finding == Finding::LostEntries)),
             max_learners: Some(self.config.max_learners),
+            early,
             log_may_return: local.log != Log::Corrupt,
             aliases: peer
                 .listed

@@ -96,6 +96,18 @@ impl Case {
                 },
                 by_quorum(advice::NO_DATA),
             ),
+            Reason::NotAlone if local.has_no_data() => (
+                "the data directory is empty and --initial-cluster lists only this member, but its cluster has others",
+                advice::EMPTY_FOUNDER,
+            ),
+            Reason::NotAlone if is_fresh => (
+                "this member was restored as the only one, but the cluster that it belonged to is still running",
+                advice::RESTORED_FOUNDER,
+            ),
+            Reason::NotAlone => (
+                "this member would serve a second cluster",
+                advice::OTHER_LEADER,
+            ),
             Reason::Removed => (
                 "no member has the peer URLs and the ID of this one",
                 advice::REMOVED,
@@ -140,6 +152,7 @@ impl Case {
                 let [database, wal] = found.describe();
                 format!("database: {database}; WAL: {wal}")
             }
+            Reason::NotAlone => Vec::from_iter(found.journal.peer_urls.clone()).join(", "),
             _ => self.details(survey),
         };
         let mut text = if details.is_empty() {

@@ -27,6 +27,7 @@ pub(crate) struct Ended {
     pub(crate) lost_index: u64,
     pub(crate) is_outvoted: bool,
     pub(crate) is_replaced: bool,
+    pub(crate) has_other_leader: bool,
 }
 
 impl Ended {
@@ -39,6 +40,7 @@ impl Ended {
             },
             is_outvoted,
             is_replaced: false,
+            has_other_leader: matches!(ending, Some(Ending::OtherLeader(_))),
         }
     }
 }
@@ -88,6 +90,8 @@ impl Repair<'_> {
         let (damage, is_enabled) = match error {
             // A WAL that has lost entries opens normally, so the loss is recorded even if it cannot be repaired.
             StartError::LogLost(_) => (Damage::Log, self.config.auto_rejoin),
+            // Both sides may have acknowledged writes, so only an operator can choose one.
+            _ if ended.has_other_leader => (Damage::Log, false),
             _ if error.is_database_damage() && self.config.auto_repair => (Damage::Database, true),
             _ => return false,
         };

@@ -23,6 +23,7 @@ use super::Repair;
 use super::execute::Recovered;
 use super::survey::{Network, Reached, Response, listed_at};
 use crate::member::remote;
+use crate::peers::callers::{Callers, Heard};
 use crate::peers::client::{PeerClient, PeerError};
 use crate::peers::routes::{
     self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
@@ -47,6 +48,9 @@ pub(crate) struct HttpNetwork<'a> {
     pub(crate) client: PeerClient,
     wait: Wait<'a>,
     pub(crate) early: Cell<Early>,
+    pub(crate) callers: Callers,
+    /// Whether the last round only listened, and so put no load on the peers.
+    is_listening: Cell<bool>,
     own_urls: Vec<String>,
     fs: DynFs,
     snap_dir: PathBuf,
@@ -76,6 +80,8 @@ impl<'a> HttpNetwork<'a> {
             client,
             wait,
             early: Cell::new(Early::Unknown),
+            callers: Callers::default(),
+            is_listening: Cell::new(false),
             own_urls: repair.own_urls(),
             fs: repair.fs.clone(),
             snap_dir: repair.dir.snap.clone(),
@@ -104,7 +110,9 @@ impl<'a> HttpNetwork<'a> {
                 return Err(StartError::Other(why.to_owned()));
             }
             self.block_on(async { tokio::time::sleep(pause).await });
-            pause = (pause * 2).min(PAUSES.1);
+            if !self.is_listening.take() {
+                pause = (pause * 2).min(PAUSES.1);
+            }
         }
     }
 
@@ -112,16 +120,11 @@ impl<'a> HttpNetwork<'a> {
         let response = self.client.get(url, "/members", PROBE_TIMEOUT).await?;
         // A new member returns an empty member list until the leader has sent it the membership.
         let is_empty = remote::parse_members(url, &response).is_ok_and(|list| list.is_empty());
-        if is_empty || response.header(routes::NO_DATA).is_some() {
+        if is_empty {
             return Ok(Response::Early(Early::NoData));
         }
-        let starting = response.header(routes::STARTING);
-        if let Some(starting) = starting.and_then(|json| serde_json::from_str(json).ok()) {
-            return Ok(Response::Early(Early::HasLog(starting)));
-        }
-        let token = response.header(routes::HAS_RUN);
-        if let Some(token) = token.and_then(|text| text.parse().ok()) {
-            return Ok(Response::Early(Early::HasRun(token)));
+        if let Some(early) = Early::of(&response).filter(|early| *early != Early::Unknown) {
+            return Ok(Response::Early(early));
         }
         let cluster = remote::parse_cluster(url, &response)?;
         let request = routes::request(
@@ -208,6 +211,11 @@ pub(crate) async fn listed_as(members: &[Member], urls: &[String]) -> Option<Mem
 impl Network for HttpNetwork<'_> {
     fn announce(&self, early: Early) {
         self.early.set(early);
+    }
+
+    fn listen(&self, cluster_id: u64) -> Heard {
+        self.is_listening.set(true);
+        self.callers.listen(cluster_id)
     }
 
     fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response> {

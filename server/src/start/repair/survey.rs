@@ -9,6 +9,7 @@ use super::Repair;
 use super::case::Case;
 use super::evidence::{Evidence, Listing, Match, Peer, Progress, Running, Seen};
 use crate::member::replace::{is_replacement, placeholder};
+use crate::peers::callers::Heard;
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
 use crate::seeded::RecoveryBug;
 
@@ -18,6 +19,11 @@ const DEFAULT_TOKEN: &str = "etcd-cluster";
 pub(crate) trait Network {
     /// Sets what this member tells its peers during the following calls.
     fn announce(&self, _early: Early) {}
+
+    /// The members of this cluster that have addressed this one since the first call.
+    fn listen(&self, _cluster_id: u64) -> Heard {
+        Heard::default()
+    }
 
     /// Asks each peer, at the first of its URLs that responds, for its history up to `commit`.
     fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response>;
@@ -128,7 +134,6 @@ impl Survey {
 
 impl Repair<'_> {
     pub(super) fn survey(&self, case: &Case, network: &dyn Network, waited: Duration) -> Survey {
-        network.announce(case.early(self.token_hash()));
         let local = case.found.local;
         let is_irrelevant = case.flags.force_new_cluster
             || case.progress.is_stuck

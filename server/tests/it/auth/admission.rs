@@ -56,6 +56,8 @@ fn an_up_to_date_member_rejects_a_token_from_the_future_without_waiting() {
         "--bcrypt-cost=4".to_owned(),
         "--heartbeat-interval=100".to_owned(),
         "--election-timeout=50000".to_owned(),
+        // Otherwise the start would listen for an election timeout.
+        "--force-new-cluster".to_owned(),
     ];
     let server = member.start();
     block_on(async {

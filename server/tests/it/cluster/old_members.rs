@@ -6,7 +6,7 @@ use varve_testkit::Signal;
 
 use super::group::{Group, wait_for};
 use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
-use super::repair::{VALUE, cluster, utl};
+use super::repair::{VALUE, cluster};
 use crate::harness::binary;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -278,33 +278,51 @@ fn an_old_member_does_not_expel_a_restored_one_that_it_had_removed() {
     assert!(!group.seats[0].has_ended());
 }
 
-/// The restored member has the IDs of the cluster's founder, and does not list the others.
 #[test]
-fn the_members_that_a_restore_dropped_do_not_overwrite_its_only_voter() {
-    let mut group = cluster(1, &FLAGS);
-    for members in [&ALL[..2], &ALL] {
-        let seat = group.add_seat(binary());
-        let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
-        group.ctl_at_last(&[0], &["member", "add", &name, "--peer-urls", &url]);
-        group.start(seat, members, "existing");
-        group.wait_healthy(seat);
+fn members_that_a_forced_restore_has_removed_stop() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    // In the second round, the removed members are from a restore themselves.
+    for _ in 0..2 {
+        for seat in ALL {
+            group.seats[seat].kill();
+            std::fs::write(group.seats[seat].log(), "").unwrap();
+        }
+        restore(&mut group, 0, &backup);
+        group.seats[0].flags = vec!["--force-new-cluster".into()];
+        group.restart(0);
+        group.seats[0].flags.clear();
+        for seat in [1, 2] {
+            group.start(seat, &ALL, "new");
+        }
+        for seat in [1, 2] {
+            group.seats[seat].wait_end();
+            assert!(group.seats[seat].output().contains("permanently removed"));
+        }
+        assert_eq!(value(&group, 0, "account"), VALUE);
+        for seat in ALL {
+            restore(&mut group, seat, &backup);
+        }
+        group.start_all();
+        group.equal_hashes();
     }
+}
+
+#[test]
+fn without_the_restore_check_a_restored_member_meets_the_old_leader_as_in_etcd() {
+    let mut group = cluster(3, &["--disable-actions=restore_check"]);
     let backup = outgrow_backup(&group);
-    wipe(&mut group, 0);
-    let (cluster, url) = (group.initial_cluster(&[0]), group.seats[0].peer_url());
-    let identity = [
-        "snapshot",
-        "restore",
-        backup.to_str().unwrap(),
-        "--initial-cluster-token=tkn",
-        "--name=m0",
-        &format!("--initial-cluster={cluster}"),
-        &format!("--initial-advertise-peer-urls={url}"),
-    ];
-    assert!(utl(&identity, &group.seats[0].data_dir));
-    group.restart(0);
-    wait_logged(&group, 0, IGNORED);
-    assert_eq!(value(&group, 0, "account"), VALUE);
+    restore(&mut group, 0, &backup);
+    group.start(0, &ALL, "new");
+    // Raft either finds entries missing, or follows a leader that was elected since.
+    wait_for("Raft to hear the leader", || {
+        let read = group.try_ctl(&[0], &["get", "account"]).status.success();
+        (read || group.seats[0].output().contains("out of range")).then_some(())
+    });
+    assert!(
+        ALL.iter()
+            .all(|seat| !group.seats[*seat].output().contains(IGNORED))
+    );
 }
 
 /// The forced member was down when the others were added, so it has not removed them.

@@ -509,3 +509,19 @@ fn early_elections_can_be_turned_off() {
         assert_eq!(group.seats[seat].actions("early_election"), 0);
     }
 }
+
+#[test]
+fn a_copy_at_another_address_does_not_replace_a_stopped_member() {
+    let mut group = cluster(3, &["--auto-rejoin"]);
+    let id = group.id(0, 2);
+    group.seats[2].stop();
+    let copy = group.dir.path().join("copy");
+    let own = std::mem::replace(&mut group.seats[2].data_dir, copy);
+    group.seats[2].flags = vec!["--listen-peer-urls=http://127.0.0.1:0".into()];
+    group.start(2, &ALL, "new");
+    wait_logged(&group, 2, "not reachable at its advertised peer URLs");
+    group.seats[2].kill();
+    (group.seats[2].data_dir, group.seats[2].flags) = (own, Vec::new());
+    group.restart(2);
+    assert_eq!(group.id(0, 2), id);
+}

@@ -30,6 +30,10 @@ pub enum Episode {
     WrongDonor,
     /// Machines add themselves with `--join`, and are removed again.
     Join,
+    /// The first member of a cluster that has grown returns empty or restored, with its original flags.
+    Founder,
+    /// One member is restored and forced, and the members that it has removed return.
+    ForcedRestore,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -56,6 +60,8 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend((seed % 14 == 5).then_some(Episode::Outvote));
     episodes.extend((seed % 14 == 12).then_some(Episode::WrongDonor));
     episodes.extend((seed % 5 == 1).then_some(Episode::Join));
+    episodes.extend((seed % 14 == 2).then_some(Episode::ForcedRestore));
+    episodes.extend((seed % 7 == 4).then_some(Episode::Founder));
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

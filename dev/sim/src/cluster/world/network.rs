@@ -118,6 +118,15 @@ impl World<'_> {
                 self.transfers.remove(&(to, from, packet.start)),
             )
         });
+        if let Some(running) = self.slot(to).running.as_ref()
+            && is_whole
+            && running.process.member().is_none()
+        {
+            let sender = &self.slot(from).flags.initial_advertise_peer_url;
+            running
+                .process
+                .receive_early(packet.cluster, sender, message);
+        }
         let Some(member) = self
             .member(to)
             .filter(|member| is_whole && member.ids() == (packet.cluster, message.to))

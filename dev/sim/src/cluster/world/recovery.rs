@@ -6,6 +6,7 @@
 //! - Damage that the guide calls repairable needs no operator. After other damage, the guide's remedies work.
 mod damage;
 mod episodes;
+mod founder;
 mod join;
 mod old_member;
 mod operator;
@@ -58,6 +59,8 @@ impl World<'_> {
             Episode::Promotion => self.promote_standby(),
             Episode::OldMembers => self.return_old_members(),
             Episode::Outvote => self.outvote(),
+            Episode::Founder => self.lose_founder(),
+            Episode::ForcedRestore => self.force_restored_member(),
             Episode::Join => self.grow(),
             Episode::WrongDonor => self.copy_from_wrong_donor(),
         }

@@ -28,9 +28,10 @@ async fn while_answering<T>(
     early: Early,
     future: impl Future<Output = T>,
 ) -> T {
+    let callers = Callers::default();
     tokio::select! {
         output = future => output,
-        never = answer_early(listeners, early) => match never {},
+        never = answer_early(listeners, early, &callers) => match never {},
     }
 }
 

@@ -9,6 +9,7 @@ const UNTRIED: Progress = Progress {
     source: None,
     archive: Archived::Nothing,
     seen: Seen::Nothing,
+    is_contested: false,
     is_exhausted: false,
     is_stuck: false,
     is_catching_up: false,
@@ -43,6 +44,8 @@ fn members() -> Vec<(Flags, Local)> {
         let flags = Flags {
             auto_repair: d.pick(&BOOLS),
             auto_rejoin: d.pick(&BOOLS),
+            restores_archive: true,
+            checks_restore: true,
             force_new_cluster: d.pick(&BOOLS),
             founds_cluster,
             is_declared_existing,
@@ -102,6 +105,7 @@ fn progresses() -> Vec<Progress> {
             Archived::Unclear,
         ]),
         seen: d.pick(&[Seen::Nothing, Seen::PeerData, Seen::OwnRun]),
+        is_contested: false,
         is_exhausted: d.pick(&BOOLS),
         is_stuck: false,
         is_catching_up: d.pick(&BOOLS),
@@ -463,6 +467,8 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
             flags: Flags {
                 auto_repair: true,
                 auto_rejoin: true,
+                restores_archive: true,
+                checks_restore: true,
                 force_new_cluster: false,
                 founds_cluster: true,
                 is_declared_existing: false,
@@ -483,5 +489,26 @@ fn damage_is_repaired_when_a_healthy_peer_proves_the_history() {
             waited: Duration::ZERO,
         };
         assert_eq!(decide(&evidence), expected, "{evidence:#?}");
+    }
+}
+
+#[test]
+fn neither_silence_nor_a_lack_of_peers_lets_a_contested_sole_voter_run() {
+    for (flags, local) in members() {
+        for peers in [vec![], vec![Peer::Silent], vec![Peer::Empty, Peer::Silent]] {
+            let evidence = Evidence {
+                flags,
+                local,
+                peers,
+                progress: Progress {
+                    is_contested: true,
+                    source: Some(Source::Wal),
+                    archive: Archived::Own,
+                    ..UNTRIED
+                },
+                waited: REJOIN_WAIT,
+            };
+            assert!(matches!(decide(&evidence), Plan::Stop(_)), "{evidence:?}");
+        }
     }
 }

@@ -192,7 +192,7 @@ impl World<'_> {
     }
 
     /// Removes all members but those on `intact`, and adds the machines `broken` with empty directories.
-    fn replace(&mut self, intact: &[u64], broken: &[u64]) -> Checked {
+    pub(super) fn replace(&mut self, intact: &[u64], broken: &[u64]) -> Checked {
         self.log(format_args!("the operator replaces {broken:?}"));
         for &id in broken {
             self.wipe(id);
@@ -306,6 +306,16 @@ impl World<'_> {
     /// As `varveutl snapshot restore`, with or without the server's `--wal-dir`.
     pub(super) fn restore(&mut self, id: u64, restore: &Restore, passes_wal_dir: bool) -> Checked {
         self.prepare_for_restore(id, restore);
+        self.write_backup(id, restore, passes_wal_dir)
+    }
+
+    /// The same on an empty machine, with the members in its flags.
+    pub(super) fn write_backup(
+        &mut self,
+        id: u64,
+        restore: &Restore,
+        passes_wal_dir: bool,
+    ) -> Checked {
         self.log(format_args!(
             "{id} is restored with {}, --wal-dir: {passes_wal_dir}",
             restore.1

@@ -1,0 +1,95 @@
+//! A sole voter with an empty or restored directory listens for its cluster before it starts.
+//!
+//! The first member of a cluster that has grown still has flags that name only itself. They reproduce its IDs, so it
+//! would elect itself beside the real cluster. etcd campaigns after up to one election timeout, and stops if the leader
+//! reaches it before that. Listening comes before the files are opened, so that a refusal leaves them as they are.
+use std::time::Duration;
+
+use varve_raftnode::membership::cluster_id;
+use varve_state::directory::evidence::{Examination, Log, Restore};
+
+use super::Repair;
+use super::case::Case;
+use super::survey::Network;
+use crate::seeded::RecoveryBug;
+
+/// The election timeouts for which a restored member listens once it has heard from old members. They cover an election.
+const ELECTION: u32 = 3;
+
+/// A wait for requests from the cluster `cluster_id`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Listening {
+    cluster_id: u64,
+    has_begun: bool,
+    /// The time of the second round. The first one examines the files, and accepts no connections meanwhile.
+    since: Option<Duration>,
+}
+
+impl Repair<'_> {
+    /// The ID of the cluster in which a start would make this member the only voter.
+    pub(super) fn sole_voter_of(&self, found: &Examination) -> Option<u64> {
+        let config = self.config;
+        if !found.local.has_no_data() {
+            let is_sole = (found.members().voters()).all(|it| Some(it.id) == found.member_id());
+            return found.cluster_id().filter(|_| is_sole);
+        }
+        let members = config
+            .initial_cluster
+            .members(&config.initial_cluster_token);
+        match &members.ok()?[..] {
+            [own] if config.initial_cluster_is_new && config.discovery.is_none() => {
+                Some(cluster_id([own.id]))
+            }
+            _ => None,
+        }
+    }
+
+    /// Returns `None` if the sole voter of `cluster_id` need not listen.
+    pub(super) fn listening(&self, found: &Examination, cluster_id: u64) -> Option<Listening> {
+        let local = found.local;
+        let is_new =
+            local.has_no_data() || (local.log, local.restore) == (Log::Intact, Restore::Fresh);
+        let is_exempt = self.config.is_temporary || RecoveryBug::SoleVoterStartsAtOnce.is_enabled();
+        (is_new && !is_exempt).then_some(Listening {
+            cluster_id,
+            has_begun: false,
+            since: None,
+        })
+    }
+
+    /// Returns whether the member has to keep listening. Otherwise, `case` has what it has heard.
+    pub(super) fn listens(&self, case: &mut Case, network: &dyn Network, waited: Duration) -> bool {
+        let Some(listening) = &mut case.listening else {
+            return false;
+        };
+        let heard = network.listen(listening.cluster_id);
+        if !std::mem::replace(&mut listening.has_begun, true) {
+            return true;
+        }
+        let is_empty = case.found.local.has_no_data();
+        let may_elect = !is_empty && !heard.has_leader && !heard.peer_urls.is_empty();
+        let timeout = self.config.election_timeout * if may_elect { ELECTION } else { 1 };
+        if waited.saturating_sub(*listening.since.get_or_insert(waited)) < timeout {
+            return true;
+        }
+        case.listening = None;
+        // A restore is deliberate, so old members that cannot serve do not prevent it.
+        if heard.has_leader || is_empty && !heard.peer_urls.is_empty() {
+            case.progress.is_contested = true;
+            case.found.journal.peer_urls.extend(heard.peer_urls);
+            if is_empty {
+                self.remember_peers(case);
+            }
+        }
+        false
+    }
+
+    /// Without this record, the next start would found a cluster if the peers were unreachable for a moment.
+    fn remember_peers(&self, case: &mut Case) {
+        case.peers = self.peers_of(&case.found);
+        case.found.journal.token = Some(self.token_hash());
+        if let Err(error) = self.save(&case.found.journal) {
+            tracing::warn!(%error, "failed to record the members that have addressed this one");
+        }
+    }
+}

@@ -1,0 +1,216 @@
+//! A cluster has grown from one member, whose flags still name only itself.
+use std::path::Path;
+
+use varve_testkit::Signal;
+
+use super::group::{Group, etcd_37, wait_for};
+use super::operator::{save, value, wait_logged, wipe};
+use super::repair::{VALUE, cluster, utl};
+use crate::harness::{Program, binary};
+
+const FLAGS: [&str; 2] = ["--backend=btree", "--strict-reconfig-check=false"];
+const HAS_OTHERS: &str = "but its cluster has others";
+const SERVES: &str = "ready to serve";
+
+fn grow(group: &mut Group, program: &Program) {
+    for members in [&[0, 1][..], &[0, 1, 2]] {
+        let seat = group.add_seat(program.clone());
+        let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
+        group.ctl_at_last(&[0], &["member", "add", &name, "--peer-urls", &url]);
+        group.start(seat, members, "existing");
+        group.wait_healthy(seat);
+    }
+}
+
+/// Wipes the founder, and writes without it.
+fn lose_founder(group: &mut Group) {
+    wipe(group, 0);
+    group.ctl_at_last(&[1], &["put", "account", "later"]);
+}
+
+fn restore_founder(group: &Group, backup: &Path) {
+    let args = [
+        "snapshot",
+        "restore",
+        backup.to_str().unwrap(),
+        "--initial-cluster-token=tkn",
+        "--name=m0",
+        &format!("--initial-cluster={}", group.initial_cluster(&[0])),
+        &format!(
+            "--initial-advertise-peer-urls={}",
+            group.seats[0].peer_url()
+        ),
+    ];
+    assert!(utl(&args, &group.seats[0].data_dir));
+}
+
+fn start_founder(group: &mut Group, flags: &[&str]) {
+    std::fs::write(group.seats[0].log(), "").unwrap();
+    group.seats[0].flags = flags.iter().map(ToString::to_string).collect();
+    group.start(0, &[0], "new");
+}
+
+#[track_caller]
+fn assert_refuses(group: &mut Group, flags: &[&str], cause: &str) {
+    start_founder(group, flags);
+    assert!(!group.seats[0].wait_end().success());
+    let output = group.seats[0].output();
+    assert!(
+        output.contains(cause) && !output.contains(SERVES),
+        "{output}"
+    );
+}
+
+fn signal_others(group: &Group, signal: Signal) {
+    group.seats[1].signal(signal);
+    group.seats[2].signal(signal);
+}
+
+fn doctor(group: &Group) -> String {
+    let mut command = std::process::Command::new(varve_testkit::program("varvectl"));
+    let output = command
+        .args(["--endpoints", &group.seats[0].client_url(), "doctor"])
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
+#[test]
+fn an_empty_founder_remembers_its_cluster_and_rejoins_it() {
+    const WARNING: &str = "flags name none of its peers";
+    let mut group = cluster(1, &FLAGS);
+    assert!(!doctor(&group).contains(WARNING));
+    grow(&mut group, &binary());
+    wait_logged(&group, 0, WARNING);
+    assert_eq!(doctor(&group).matches(WARNING).count(), 1);
+
+    lose_founder(&mut group);
+    assert_refuses(&mut group, &[], HAS_OTHERS);
+    signal_others(&group, Signal::STOP);
+    assert_refuses(&mut group, &[], HAS_OTHERS);
+    signal_others(&group, Signal::CONT);
+    start_founder(&mut group, &["--auto-rejoin"]);
+    wait_logged(&group, 0, "rejoined the cluster as a voter");
+    assert_eq!(value(&group, 0, "account"), "later");
+
+    // It now has an ID that its flags do not reproduce.
+    lose_founder(&mut group);
+    assert_refuses(&mut group, &[], HAS_OTHERS);
+    start_founder(&mut group, &["--initial-cluster-token=other"]);
+    assert_eq!(value(&group, 0, "account"), "");
+    wait_logged(&group, 1, r#""error":"cluster ID mismatch""#);
+}
+
+#[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn a_founder_hears_etcd() {
+    let mut group = Group::new(vec![super::group::varve("3.7")]).unwrap();
+    group.flags = vec![FLAGS[1].to_owned()];
+    group.start_all();
+    let backup = save(&group);
+    grow(&mut group, &etcd_37().unwrap());
+    lose_founder(&mut group);
+    assert_refuses(&mut group, &[], HAS_OTHERS);
+    wipe(&mut group, 0);
+    restore_founder(&group, &backup);
+    assert_refuses(&mut group, &[FLAGS[0]], "is still running");
+}
+
+#[test]
+fn a_restored_founder_serves_only_once_the_old_cluster_cannot() {
+    let mut group = cluster(1, &FLAGS);
+    grow(&mut group, &binary());
+    let backup = save(&group);
+    lose_founder(&mut group);
+    restore_founder(&group, &backup);
+    assert_refuses(&mut group, &[], "is still running");
+    assert_refuses(&mut group, &["--auto-rejoin"], "is still running");
+    group.seats[1].kill();
+    group.seats[2].kill();
+    group.start(1, &[1], "existing");
+    start_founder(&mut group, &[]);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
+fn a_founder_that_started_during_a_partition_stops_until_it_is_forced() {
+    let mut group = cluster(1, &FLAGS);
+    grow(&mut group, &binary());
+    let backup = save(&group);
+    for is_restored in [false, true] {
+        lose_founder(&mut group);
+        if is_restored {
+            restore_founder(&group, &backup);
+        }
+        signal_others(&group, Signal::STOP);
+        start_founder(&mut group, &[]);
+        // Raft itself does not notice the other history in a log this long.
+        for _ in 0..30 {
+            group.ctl_at_last(&[0], &["put", "account", "split"]);
+        }
+        signal_others(&group, Signal::CONT);
+        assert!(!group.seats[0].wait_end().success());
+        assert!(group.seats[0].output().contains("another leader"));
+        assert_refuses(&mut group, &["--auto-rejoin"], "a second cluster");
+        assert_eq!(value(&group, 1, "account"), "later");
+    }
+    group.seats[1].kill();
+    group.seats[2].kill();
+    assert_refuses(&mut group, &[], "a second cluster");
+    for flags in [&["--force-new-cluster"][..], &[]] {
+        start_founder(&mut group, flags);
+        assert_eq!(value(&group, 0, "account"), "split");
+        group.seats[0].stop();
+    }
+}
+
+/// Restarts the founder with an archive, and returns that flag once there is a recovery point.
+fn archive(group: &mut Group) -> String {
+    let dir = group.dir.path().join("archive");
+    std::fs::create_dir_all(&dir).unwrap();
+    let flag = format!("--archive=file://{}", dir.display());
+    group.seats[0].kill();
+    start_founder(group, &[&flag, "--archive-lag=1s"]);
+    wait_for("a recovery point", || {
+        let metrics = group.seats[0].metrics()?;
+        (!metrics.contains("varve_archive_restorable_revision 0")).then_some(())
+    });
+    flag
+}
+
+#[test]
+fn a_founder_does_not_restore_an_archive_from_before_its_cluster_grew() {
+    let mut group = cluster(1, &FLAGS);
+    let flag = archive(&mut group);
+    group.seats[0].stop();
+    start_founder(&mut group, &[]);
+    grow(&mut group, &binary());
+    lose_founder(&mut group);
+    assert_refuses(&mut group, &[&flag], HAS_OTHERS);
+}
+
+#[test]
+fn a_restore_before_a_late_mount_can_be_disabled_and_is_reported() {
+    const COMPETING: &str = "competing histories";
+    let mut group = cluster(1, &FLAGS);
+    let flag = archive(&mut group);
+    group.seats[0].stop();
+    let (dir, volume) = (
+        group.seats[0].data_dir.clone(),
+        group.dir.path().join("volume"),
+    );
+    std::fs::rename(&dir, &volume).unwrap();
+    let disabled = [&flag, "--disable-actions=archive_restore"];
+    assert_refuses(&mut group, &disabled, "varveutl restore --from");
+
+    archive(&mut group);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    group.ctl(&[0], &["put", "account", "unmounted"]);
+    assert!(!doctor(&group).contains(COMPETING));
+    group.seats[0].stop();
+    wipe(&mut group, 0);
+    std::fs::rename(&volume, &dir).unwrap();
+    archive(&mut group);
+    wait_for(COMPETING, || {
+        doctor(&group).contains(COMPETING).then_some(())
+    });
+}
