@@ -13,8 +13,9 @@
 //! A crash before the meta is durable leaves the old commit, after it the new one. When a write or sync
 //! fails, what is on disk is unknown: the engine keeps the error and refuses all further commits;
 //! snapshots go on reading the last commit it knows to be whole. A batch that is refused for its content
-//! ([`ErrorKind::Invalid`]) changes nothing and poisons nothing. A standalone engine also survives a
-//! [shortage](Error::is_shortage) that occurs before the meta is written.
+//! ([`ErrorKind::Invalid`]) changes nothing and poisons nothing. A standalone engine and `reclaim` also survive a
+//! [shortage](Error::is_shortage) that occurs before the meta is written. Only a standalone engine fails a commit
+//! because of its checksum file.
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -32,6 +33,7 @@ use crate::check::{CheckReport, check};
 use crate::checksums::file::ChecksumFile;
 use crate::checksums::space::StoredSpace;
 use crate::export::FileExport;
+use crate::files::Sidecar;
 use crate::freelist::{FreeList, Run};
 use crate::generations::Generations;
 use crate::live::LivePages;
@@ -59,8 +61,6 @@ mod space;
 mod trim;
 mod write;
 
-/// What the name of the file with a hint adds to that of the database.
-const HINT: &str = ".hint";
 /// How long [`Engine::reclaim`] waits for a reader. It is short, because the caller may hold a snapshot itself.
 const READER_WAIT: Duration = Duration::from_millis(50);
 
@@ -79,6 +79,10 @@ pub struct BtreeEngine {
     file_len: Arc<AtomicU64>,
     writer: Mutex<Writer>,
     checksum_file_error: Option<Error>,
+    /// A copy of [`ChecksumFile::write_error`], which can be read during a commit.
+    checksum_write_error: Mutex<Option<Error>>,
+    /// See [`Engine::pinned_bytes`].
+    pinned_bytes: AtomicU64,
 }
 
 /// The constructor that was called.
@@ -130,8 +134,8 @@ impl BtreeEngine {
     fn open_as(fs: DynFs, path: &Path, options: BtreeOptions, mode: Mode) -> Result<Self> {
         let (working_dir, fs) = (fs.working_dir(), varve_vfs::anchor(&fs, path));
         let mut opened = open(&fs, path, &options)?;
-        let (sums, is_standalone) = (sidecar::beside(path, ".sums"), mode == Mode::Standalone);
-        let mut checksums = ChecksumFile::new(fs.clone(), sums, is_standalone);
+        let is_standalone = mode == Mode::Standalone;
+        let mut checksums = ChecksumFile::new(fs.clone(), path, is_standalone);
         let stored_txid = opened.meta.txid;
         let log = match mode {
             Mode::Plain => None,
@@ -163,7 +167,7 @@ impl BtreeEngine {
             )?,
             None => None,
         };
-        let free_list = HintFile::new(&*fs, sidecar::beside(path, ".freelist"));
+        let free_list = HintFile::new(&*fs, Sidecar::Freelist.of(path));
         // Reading the pages of a recovered commit shows that this file has them.
         let is_recovered = meta.txid != stored_txid;
         let unread_space = checksums
@@ -204,6 +208,8 @@ impl BtreeEngine {
         let state = State::new(meta, pages, free_pages, checksums.stamp());
         Ok(Self {
             checksum_file_error,
+            checksum_write_error: Mutex::default(),
+            pinned_bytes: AtomicU64::new(0),
             file,
             fs,
             path: path.to_path_buf(),
@@ -318,9 +324,12 @@ impl BtreeEngine {
             Ok(())
         } else if self.registry.newest().pages.generations.is_some() {
             self.commit_for_reopening(writer)
-        } else if self.options.sidecars {
-            sidecar::put(self, writer)
         } else {
+            self.resume_checksums(writer)?;
+            if self.options.sidecars {
+                // Without the list, the next open walks the tree.
+                drop(sidecar::put(self, writer));
+            }
             Ok(())
         }
     }
@@ -424,6 +433,14 @@ impl Engine for BtreeEngine {
         unused.saturating_add(writer.density.slack.removable(live_pages))
     }
 
+    fn pinned_bytes(&self) -> u64 {
+        self.pinned_bytes.load(Ordering::Relaxed)
+    }
+
+    fn checksum_write_error(&self) -> Option<Error> {
+        self.checksum_write_error.lock().clone()
+    }
+
     /// It moves nodes into free pages of the same file.
     fn relocation_bytes(&self) -> u64 {
         0
@@ -455,11 +472,11 @@ impl Engine for BtreeEngine {
         self.options.sidecars
             && !self.options.read_only
             && sidecar::has_its_name(self).unwrap_or(false)
-            && replace_hint(&*self.fs, &sidecar::beside(&self.path, HINT), blocks).is_ok()
+            && replace_hint(&*self.fs, &Sidecar::Hint.of(&self.path), blocks).is_ok()
     }
 
     fn hint(&self) -> Option<Hint> {
-        let path = sidecar::beside(&self.path, HINT);
+        let path = Sidecar::Hint.of(&self.path);
         let hint = self.options.sidecars.then(|| open_hint(&*self.fs, &path));
         Some(Box::new(hint??))
     }

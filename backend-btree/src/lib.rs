@@ -8,7 +8,7 @@
 //!    are stored in separate files.
 //! 2. A commit syncs its pages before it writes its meta page, so a crash leaves either the previous commit or the new one.
 //! 3. A page is not reused while a snapshot can read it.
-//! 4. After a failed write or sync, the engine rejects commits until it is reopened.
+//! 4. After a failed write or sync of the database, the engine rejects commits until it is reopened.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -20,6 +20,7 @@ mod cursor;
 mod dump;
 mod engine;
 mod export;
+mod files;
 mod freelist;
 mod generations;
 mod live;
@@ -50,6 +51,8 @@ mod walk;
 pub use check::CheckReport;
 pub use dump::{LeafValue, PageContent, PageDump, PageInfo, PageKind, TreePage};
 pub use engine::BtreeEngine;
+#[doc(hidden)]
+pub use files::Sidecar;
 pub use options::{BtreeOptions, FreelistType};
 pub use salvage::BtreeSalvage;
 pub use snapshot::Element;

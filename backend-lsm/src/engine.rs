@@ -6,7 +6,7 @@
 //! # Failure model
 //! A commit is durable when it returns. An operation that lacks disk space or descriptors fails without effect. After any
 //! other failed write or sync, the store rejects commits until it is reopened. Snapshots stay readable.
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -19,6 +19,7 @@ use varve_vfs::{DynFs, RealFs, open_hint, replace_hint};
 
 use crate::keeper::{Background, Keeper, Schedule};
 use crate::options::LsmOptions;
+use crate::reserve::{LOCK, is_disk_full};
 use crate::store::Store;
 
 mod check;
@@ -35,6 +36,8 @@ use snapshot::LsmSnapshot;
 
 /// The file of a hint.
 const HINT: &str = "hint";
+/// The file of the caller's key index.
+const INDEX: &str = "index";
 
 /// A storage engine that uses a directory of logs and sorted files.
 #[derive(Debug)]
@@ -47,6 +50,16 @@ pub struct LsmEngine {
 }
 
 impl LsmEngine {
+    /// The files in a store's directory that hold none of its data.
+    #[doc(hidden)]
+    pub const SIDECARS: [&str; 3] = [HINT, INDEX, LOCK];
+
+    /// The file that [`Engine::open_index`] opens for the store in `dir`.
+    #[doc(hidden)]
+    pub fn index_file(dir: &Path) -> PathBuf {
+        dir.join(INDEX)
+    }
+
     /// Opens (or creates) the store in a directory.
     ///
     /// # Errors
@@ -232,8 +245,24 @@ impl Engine for LsmEngine {
             drop(writer);
             return self.commit_after_the_keeper(batch);
         }
-        writer.commit(&self.store, batch)?;
+        let is_keeper_busy = || {
+            self.keeper
+                .as_ref()
+                .is_some_and(|keeper| keeper.is_locked())
+        };
+        let was_keeper_busy = is_keeper_busy();
+        let committed = writer.commit(&self.store, batch);
         drop(writer);
+        match committed {
+            // A rewrite can fill the disk with its copy. It frees that space when it ends, even if it fails.
+            Err(error) if is_disk_full(&error) && (was_keeper_busy || is_keeper_busy()) => {
+                let _keeper = self.keeper_in_a_hurry()?;
+                let mut writer = self.store.writer.lock();
+                writer.refuse_if_unusable(&self.store)?;
+                writer.commit(&self.store, batch)?;
+            }
+            committed => committed?,
+        }
         let background = self.background.as_ref();
         if background.is_none_or(|background| background.wake().is_err()) {
             // The commit itself is durable. If this fails the next one says so.
@@ -281,6 +310,10 @@ impl Engine for LsmEngine {
                 Err(ErrorKind::ReadOnly { path }.into())
             }
         }
+    }
+
+    fn pinned_bytes(&self) -> u64 {
+        self.store.pinned_bytes()
     }
 
     fn relocation_bytes(&self) -> u64 {

@@ -25,11 +25,14 @@ pub(crate) fn is_disk_full(error: &Error) -> bool {
         if matches!(source.kind(), StorageFull | QuotaExceeded))
 }
 
-/// Whether an operation lacked space or file descriptors. The store undoes such an operation, and stays usable.
+/// Whether an operation lacked space, file descriptors or the permission to create a file. The store undoes such an
+/// operation, and stays usable.
 pub(crate) fn is_shortage(error: &Error) -> bool {
     let lacks_descriptor = matches!(error.kind(), ErrorKind::Io { source, .. }
         if varve_vfs::is_out_of_descriptors(source));
-    lacks_descriptor || is_disk_full(error)
+    let lacks_permission = matches!(error.kind(), ErrorKind::Io { op: "create", source, .. }
+        if source.kind() == io::ErrorKind::PermissionDenied);
+    lacks_descriptor || lacks_permission || is_disk_full(error)
 }
 
 /// Separates a shortage, after which the caller continues, from the errors that it returns at once.

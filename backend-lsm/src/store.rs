@@ -6,9 +6,10 @@
 //! # Invariants
 //! 1. Locks are taken in this order: keeper, writer, newest version. The last one is held for a pointer's time only.
 //! 2. What `newest` shows is durable.
+use std::collections::BTreeMap;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::{Mutex, RwLock};
 use varve_backend::{Error, Result};
@@ -33,6 +34,8 @@ pub(crate) struct Store {
     /// Also holds the lock that keeps other processes out.
     pub(crate) reserve: Reserve,
     pub(crate) newest: RwLock<Arc<Version>>,
+    /// Earlier versions that snapshots may still read.
+    pub(crate) replaced: Mutex<Vec<Weak<Version>>>,
     pub(crate) readers: Arc<AtomicU64>,
     /// Bytes of all files that have a name.
     pub(crate) file_bytes: AtomicU64,
@@ -85,8 +88,28 @@ impl Store {
     pub(crate) fn publish(&self, buckets: Buckets) {
         let version = Arc::new(Version::new(buckets));
         let old = std::mem::replace(&mut *self.newest.write(), version);
+        let mut replaced = self.replaced.lock();
+        replaced.retain(|version| version.strong_count() > 0);
+        replaced.push(Arc::downgrade(&old));
+        drop(replaced);
         // Not under the lock: it may be the last to hold maps.
         drop(old);
+    }
+
+    /// The size of the files that only snapshots keep on the disk.
+    pub(crate) fn pinned_bytes(&self) -> u64 {
+        let (replaced, mut pinned) = (self.replaced.lock().clone(), BTreeMap::new());
+        for version in replaced.iter().filter_map(Weak::upgrade) {
+            pinned.extend(
+                version
+                    .parts()
+                    .map(|part| (part.file.number, part.file.len())),
+            );
+        }
+        for part in self.newest().parts() {
+            pinned.remove(&part.file.number);
+        }
+        pinned.values().sum()
     }
 
     pub(crate) fn take_number(&self) -> u64 {

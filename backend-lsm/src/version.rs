@@ -7,6 +7,7 @@ use bytes::Bytes;
 use varve_backend::Stamp;
 
 use crate::content::Content;
+use crate::content::part::Part;
 use crate::content::run::{Run, Slot};
 
 /// Buckets by name, and the stamp of their commit.
@@ -89,6 +90,11 @@ impl Version {
             buckets,
             live_bytes: OnceLock::new(),
         }
+    }
+
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &Part> {
+        let runs = self.buckets.iter().flat_map(|(_, content)| content.runs());
+        runs.flat_map(Run::slots).map(|slot| &*slot.part)
     }
 
     /// At least the live bytes of any log, which has one part per bucket. The reserve provides for sorted files.

@@ -122,6 +122,18 @@ pub trait Engine: Send + Sync + Debug + 'static {
         sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
     }
 
+    /// An estimate of the bytes that the last [`reclaim`](Self::reclaim) could not return because of open snapshots.
+    #[doc(hidden)]
+    fn pinned_bytes(&self) -> u64 {
+        0
+    }
+
+    /// Why the newest commit was made without storing its checksums, if it was.
+    #[doc(hidden)]
+    fn checksum_write_error(&self) -> Option<crate::Error> {
+        None
+    }
+
     /// The free disk space that [`reclaim`](Self::reclaim) may need for copies before it frees any. The default is the size
     /// of all live data.
     fn relocation_bytes(&self) -> u64 {

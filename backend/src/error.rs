@@ -193,6 +193,10 @@ impl Error {
         ) || code.is_some_and(|code| NO_DESCRIPTORS.contains(&code))
     }
 
+    pub(crate) fn is_permission_denied(&self) -> bool {
+        matches!(self.kind(), ErrorKind::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied)
+    }
+
     /// Whether the operation was rejected because an earlier one failed.
     pub fn is_poisoned(&self) -> bool {
         matches!(self.kind(), ErrorKind::Poisoned { .. })

@@ -453,12 +453,22 @@ impl Backend {
     /// Runs [`Engine::reclaim`], and refreshes the backend's snapshot between steps so that it does
     /// not pin free space. Reads and writes continue meanwhile. Open views still pin the data that
     /// they can read.
+    ///
+    /// A [shortage](Error::is_shortage) or a missing permission fails only this call, not the backend.
     pub fn reclaim(&self) -> Result<Reclaimed> {
         let reclaimed = match self.reclaim_in_steps() {
             Err(error) if self.shared().relieve(&error, None) => self.reclaim_in_steps(),
             reclaimed => reclaimed,
         };
-        self.owner().heard(reclaimed)
+        match reclaimed {
+            // If the engine could not undo the step, it rejects the next commit.
+            Err(error) if error.is_shortage() || error.is_permission_denied() => {
+                // Earlier steps may have freed space that the backend's snapshot still pins.
+                self.owner().heard(self.shared().refresh_snapshot())?;
+                Err(error)
+            }
+            reclaimed => self.owner().heard(reclaimed),
+        }
     }
 
     fn reclaim_in_steps(&self) -> Result<Reclaimed> {

@@ -15,6 +15,7 @@ use super::record::{END, ENTRY_LEN, LogFile, REMEDY, Reader, Writer};
 use super::replay::replay;
 use super::space::{StoredSpace, Summary, freed_entries};
 use super::{CHUNK_PAGES, RunChecksum, Table, position, stamp};
+use crate::files::Sidecar;
 use crate::freelist::Run;
 use crate::live::LivePages;
 use crate::out::is_storage_full;
@@ -23,6 +24,8 @@ use crate::out::is_storage_full;
 const SLACK_BYTES: u64 = 64 << 10;
 /// Walking a smaller tree takes less time than the commit that would avoid it.
 const MIN_CHECKPOINT_PAGES: u64 = 256;
+/// The most commits between two attempts to rewrite a suspended log. Each attempt encodes the whole table.
+const MAX_RETRY_COMMITS: u64 = 64;
 
 /// A log and the end of its newest record.
 type Log = (LogFile, u64);
@@ -76,11 +79,11 @@ pub(crate) struct Commit<'a> {
     pub(crate) summary: Summary,
 }
 
-/// What a full disk has done to the log.
+/// What a failed write has done to the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Status {
     Current,
-    /// It lacks commits, and [`ChecksumFile::commit_if_space`] does not try to write.
+    /// It lacks commits, and [`ChecksumFile::commit_or_suspend`] only occasionally tries to write.
     Suspended,
     /// It lacks commits.
     Obsolete,
@@ -90,6 +93,7 @@ enum Status {
 pub(crate) struct ChecksumFile {
     fs: DynFs,
     path: PathBuf,
+    temporary: PathBuf,
     /// `None` if the next commit has to rewrite it.
     log: Option<Log>,
     /// The token of the newest commit; 0 if it has none.
@@ -107,13 +111,17 @@ pub(crate) struct ChecksumFile {
     summary: Option<Summary>,
     space: Option<StoredSpace>,
     status: Status,
+    /// The number of commits that the log lacks, and the last reason.
+    unstored_commits: u64,
+    write_error: Option<Error>,
 }
 
 impl ChecksumFile {
-    pub(crate) fn new(fs: DynFs, path: PathBuf, is_standalone: bool) -> Self {
+    pub(crate) fn new(fs: DynFs, database: &Path, is_standalone: bool) -> Self {
         Self {
             fs,
-            path,
+            path: Sidecar::Checksums.of(database),
+            temporary: Sidecar::NewChecksums.of(database),
             log: None,
             token: 0,
             is_standalone,
@@ -124,6 +132,8 @@ impl ChecksumFile {
             summary: None,
             space: None,
             status: Status::Current,
+            unstored_commits: 0,
+            write_error: None,
         }
     }
 
@@ -275,7 +285,7 @@ impl ChecksumFile {
     }
 
     /// Durably adds a commit.
-    pub(crate) fn commit(&mut self, previous: Previous<'_>, commit: Commit<'_>) -> Result<LogRef> {
+    fn commit(&mut self, previous: Previous<'_>, commit: Commit<'_>) -> Result<LogRef> {
         let pages = previous.summary.high_water;
         let limit = 2 * pages * ENTRY_LEN as u64 + SLACK_BYTES;
         let (log, end) = match self.log.take() {
@@ -342,6 +352,7 @@ impl ChecksumFile {
 
         (self.token, self.meta_copy, self.stamp) = (token, copy, commit.stamp);
         (self.summary, self.status, self.wants_checkpoint) = (summary, Status::Current, false);
+        (self.unstored_commits, self.write_error) = (0, None);
         self.checkpoint = checkpoint.or(self.checkpoint.take());
         if let Some(checkpoint) = &mut self.checkpoint {
             for entry in commit.written {
@@ -351,17 +362,25 @@ impl ChecksumFile {
         Ok(end)
     }
 
-    /// Like [`Self::commit`], but returns the token 0 from the first time that the disk is full until [`Self::resume`].
-    /// The table in memory stays valid, and the next stored commit writes all of it.
-    pub(crate) fn commit_if_space(
+    /// Like [`Self::commit`], but returns the token 0 if the log cannot be written, so that no meta page refers to stale
+    /// checksums. The table in memory stays valid, and the next stored commit writes all of it.
+    ///
+    /// A standalone file's log also protects its meta page, so only a reclaim on a full disk goes without it.
+    pub(crate) fn commit_or_suspend(
         &mut self,
         previous: Previous<'_>,
         commit: Commit<'_>,
+        is_reclaim: bool,
     ) -> Result<LogRef> {
-        if self.status != Status::Suspended {
+        let is_retry_due = self.is_standalone
+            || self.unstored_commits.is_power_of_two()
+            || self.unstored_commits.is_multiple_of(MAX_RETRY_COMMITS);
+        // A reclaim calls `resume` once it has freed space.
+        if self.status != Status::Suspended || (is_retry_due && !is_reclaim) {
             match self.commit(previous, commit) {
-                Err(error) if is_storage_full(&error) => {
-                    drop(self.fs.remove_file(&temporary(&self.path)));
+                Err(error) if !self.is_standalone || (is_reclaim && is_storage_full(&error)) => {
+                    drop(self.fs.remove_file(&self.temporary));
+                    self.write_error = Some(error);
                 }
                 result => return result,
             }
@@ -369,7 +388,13 @@ impl ChecksumFile {
         // Every unstored commit invalidates the log, even one that a failed commit has rewritten since the suspension.
         (self.log, self.token, self.meta_copy) = (None, 0, None);
         (self.checkpoint, self.status) = (None, Status::Suspended);
+        self.unstored_commits += 1;
         Ok(LogRef::default())
+    }
+
+    /// Why the log lacks the newest commit.
+    pub(crate) fn write_error(&self) -> Option<Error> {
+        self.write_error.clone()
     }
 
     /// Returns whether commits were made without stored checksums.
@@ -381,7 +406,7 @@ impl ChecksumFile {
         was_suspended
     }
 
-    /// Writes a new log with one commit. With `space`, that has a checkpoint, and the `old` log continues if a shortage
+    /// Writes a new log with one commit. With `space`, that has a checkpoint. The `old` log continues if a shortage
     /// prevents writing the new one.
     fn rewrite(
         &mut self,
@@ -404,8 +429,7 @@ impl ChecksumFile {
             let token = chunks.clone().try_fold(0, add)?;
             self.token = next_token(token, stamp::entries(stamp.as_ref()));
         }
-        let temporary = temporary(&self.path);
-        let opened = self.open(&temporary, OpenOptions::create_truncate());
+        let opened = self.open(&self.temporary, OpenOptions::create_truncate());
         let written = opened.and_then(|log| {
             let mut writer = Writer::at(&log, 0);
             for index in chunks {
@@ -420,8 +444,8 @@ impl ChecksumFile {
             Ok(((log, end), checkpoint))
         });
         let (new, checkpoint) = match written {
-            Err(error) if error.is_shortage() && space.is_some() => {
-                drop(self.fs.remove_file(&temporary));
+            Err(error) if error.is_shortage() => {
+                drop(self.fs.remove_file(&self.temporary));
                 return old.ok_or(error);
             }
             written => written?,
@@ -429,15 +453,13 @@ impl ChecksumFile {
         // Windows cannot replace an open file.
         drop(old);
         let failed = |error| Error::io("rewrite", &self.path, error);
-        self.fs.rename(&temporary, &self.path).map_err(failed)?;
+        self.fs
+            .rename(&self.temporary, &self.path)
+            .map_err(failed)?;
         self.fs.sync_dir(&parent_dir(&self.path)).map_err(failed)?;
         self.checkpoint = checkpoint;
         Ok(new)
     }
-}
-
-fn temporary(path: &Path) -> PathBuf {
-    path.with_extension("sums.new")
 }
 
 /// Depends on the whole history of the table, so that the log of another copy of the database does not match.

@@ -10,7 +10,7 @@ use varve_backend::bbolt::META_LEN;
 use varve_backend::{Checkpoint, Error, Export, Result};
 use varve_vfs::{OpenOptions, durable};
 
-use super::{BtreeEngine, sidecar};
+use super::BtreeEngine;
 use crate::checksums::file::ChecksumFile;
 use crate::export::FileExport;
 use crate::readers::State;
@@ -43,7 +43,7 @@ impl BtreeEngine {
         let Some((table, stamp)) = state.pages.checksums.as_ref().zip(state.stamp) else {
             return Ok(0);
         };
-        let file = ChecksumFile::new(self.fs.clone(), sidecar::beside(path, ".sums"), false);
+        let file = ChecksumFile::new(self.fs.clone(), path, false);
         file.create(table, state.meta.high_water, stamp)
     }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use varve_backend::{Bucket, Error, Result, Snapshot as _};
 use varve_vfs::{FileStat, Metadata, parent_dir};
 
-use super::sidecar::beside;
 use super::{BtreeEngine, recovery};
+use crate::files::Sidecar;
 
 /// Linux's limit.
 const MAX_LINKS: usize = 40;
@@ -20,11 +20,11 @@ pub(super) fn find(engine: &BtreeEngine) -> Result<Option<PathBuf>> {
     };
     let mut has_checksums = false;
     for name in std::iter::successors(Some(engine.path.clone()), follow).take(MAX_LINKS) {
-        let log = beside(&name, ".wal");
+        let log = name.with_added_extension("wal");
         if metadata(engine, &log)?.is_some_and(|found| found.is_dir) {
             return Ok(Some(log));
         }
-        has_checksums |= metadata(engine, &beside(&name, ".sums"))?.is_some();
+        has_checksums |= metadata(engine, &Sidecar::Checksums.of(&name))?.is_some();
     }
     // The log is always beside the checksums.
     if !has_checksums && has_hard_links(engine)? && may_be_written_by_db(engine)? {

@@ -6,7 +6,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use varve_backend::{IndexAccess, IndexFile};
 use varve_vfs::{File, OpenOptions, ReadAhead};
 
-use super::{BtreeEngine, HINT, sidecar};
+use super::{BtreeEngine, sidecar};
+use crate::files::Sidecar;
 
 #[derive(Debug)]
 struct Opened(Box<dyn File>, ReadAhead);
@@ -18,14 +19,16 @@ pub(super) fn open(engine: &BtreeEngine, access: IndexAccess) -> io::Result<Box<
     if !engine.options.sidecars || (is_writable && !sidecar::has_its_name(engine)?) {
         return Err(io::ErrorKind::Unsupported.into());
     }
-    let (fs, path) = (&engine.fs, sidecar::beside(&engine.path, ".index"));
+    let (fs, path) = (&engine.fs, Sidecar::Index.of(&engine.path));
     let file = match access {
         IndexAccess::Existing if is_writable => fs.open(&path, OpenOptions::read_write())?,
         IndexAccess::Existing => fs.open(&path, OpenOptions::read_only())?,
         IndexAccess::Empty if is_writable => {
             // The index replaces the hint of earlier releases, which is harmless if it stays.
-            drop(fs.remove_file(&sidecar::beside(&engine.path, HINT)));
-            fs.open(&path, OpenOptions::create_truncate())?
+            drop(fs.remove_file(&Sidecar::Hint.of(&engine.path)));
+            let create = || fs.open(&path, OpenOptions::create_truncate());
+            // A run as another user leaves a file that this one can only replace.
+            create().or_else(|error| fs.remove_file(&path).map_or(Err(error), |()| create()))?
         }
         IndexAccess::Temporary if is_writable => {
             let number = TEMPORARIES.fetch_add(1, Ordering::Relaxed);

@@ -1,11 +1,12 @@
 //! Opening a file with checksums, and scrubbing it.
 use std::path::Path;
+use std::sync::Arc;
 
 use varve_backend::bbolt::{Meta, PageHeader};
 use varve_backend::{Error, Result, ScrubPosition};
 use varve_vfs::{DynFs, read_uncached};
 
-use super::{BtreeEngine, Mode};
+use super::{BtreeEngine, Mode, Writer, sidecar};
 use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::checksums::{Table, prefix};
 use crate::options::BtreeOptions;
@@ -17,6 +18,9 @@ impl BtreeEngine {
     ///
     /// The database stays in bbolt's format. If it was last written without checksums, by etcd for example, this reads the
     /// whole file to compute them; a read-only engine continues without them.
+    ///
+    /// If `<path>.sums` cannot be written, commits still succeed and reads are still verified. The file is rewritten as soon
+    /// as possible. Until then, reopening computes new checksums and finds no [stamp](varve_backend::Stamp).
     pub fn open_with_checksums(
         fs: DynFs,
         path: impl AsRef<Path>,
@@ -48,16 +52,46 @@ impl BtreeEngine {
         self.checksum_file_error.as_ref()
     }
 
+    /// Tries to store the checksums if the newest commit could not, without waiting for another commit.
+    pub(super) fn resume_checksums(&self, writer: &mut Writer) -> Result<()> {
+        // A replaced file must not touch the checksums of its successor.
+        if writer.failure.is_none()
+            && writer.checksums.as_mut().is_some_and(ChecksumFile::resume)
+            && sidecar::has_its_name(self).unwrap_or(false)
+        {
+            self.commit_meta(writer)?;
+        }
+        Ok(())
+    }
+
     pub(super) fn scrub_from(
         &self,
         from: ScrubPosition,
         max_bytes: u64,
     ) -> Result<Option<ScrubPosition>> {
+        if from.offset == 0 && self.registry.newest().pages.generations.is_none() {
+            self.resume_checksums(&mut self.writer.lock())?;
+        }
+        // A slow read must not keep pages from being reused. A mismatch may then be a reused page, and counts only if a
+        // second read under a snapshot confirms it.
+        match self.scrub_step(from, max_bytes, false) {
+            Err(error) if error.is_corruption() => self.scrub_step(from, max_bytes, true),
+            result => result,
+        }
+    }
+
+    fn scrub_step(
+        &self,
+        from: ScrubPosition,
+        max_bytes: u64,
+        keeps_snapshot: bool,
+    ) -> Result<Option<ScrubPosition>> {
         let first = (from.offset / self.page_size).max(2);
-        // The lock makes the freelist match the snapshot, which then keeps its pages from being reused.
+        // The lock makes the freelist match the snapshot.
         let mut writer = self.writer.lock();
         let snapshot = self.btree_snapshot();
-        let pages = &snapshot.state.pages;
+        let state = Arc::clone(&snapshot.state);
+        let (pages, _snapshot) = (&state.pages, keeps_snapshot.then_some(snapshot));
         let limit = from
             .end
             .map_or(u64::MAX, |(_, end)| end / self.page_size)

@@ -15,7 +15,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::MutexGuard;
-use varve_backend::{Batch, Reclaimed, Result};
+use varve_backend::{Batch, Engine as _, Reclaimed, Result};
 
 use super::write::{Outcome, Request};
 use super::{BtreeEngine, Writer};
@@ -85,6 +85,8 @@ impl BtreeEngine {
         reclaim.repack()?;
         reclaim.merge_single_child_branches()?;
         reclaim.shrink()?;
+        let pinned_bytes = reclaim.long_reader.map_or(0, |_| self.reclaimable_bytes());
+        self.pinned_bytes.store(pinned_bytes, Ordering::Relaxed);
         Ok(Reclaimed {
             bytes_before,
             bytes_after: self.file_len.load(Ordering::Relaxed),

@@ -20,8 +20,6 @@
 //! file, not written to since, same branch pages (they name every page of the tree). Anything else, and any error, means
 //! walking. So a list that came back (its removal was not durable, a start was refused, another program had the directory
 //! meanwhile) is never believed unless it is true.
-use std::path::{Path, PathBuf};
-
 use varve_backend::bbolt::Meta;
 use varve_backend::{Error, Result};
 use varve_vfs::{DynFs, File, FileStat, HintFile, OpenOptions};
@@ -34,13 +32,6 @@ use crate::slack::Slack;
 
 /// A file of another version does not match, and is ignored.
 const VERSION: u64 = 2;
-
-/// A file beside a database.
-pub(super) fn beside(path: &Path, suffix: &str) -> PathBuf {
-    let mut name = path.as_os_str().to_os_string();
-    name.push(suffix);
-    PathBuf::from(name)
-}
 
 /// What a file beside this very tree is about.
 fn about(file: &dyn File, meta: &Meta, pages: &Pages) -> Result<Vec<u8>> {

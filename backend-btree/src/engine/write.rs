@@ -119,7 +119,8 @@ impl BtreeEngine {
         tx.page_limit = request.page_limit.unwrap_or(u64::MAX);
         // A standalone file has no other member to fall back on, so its user retries.
         let is_standalone = state.pages.generations.is_some();
-        let is_retryable = |error: &Error| is_standalone && error.is_shortage();
+        let is_reclaim = request.page_limit.is_some();
+        let is_retryable = |error: &Error| (is_standalone || is_reclaim) && error.is_shortage();
         let root = match tx.write_tree(state.meta.root, request.batch) {
             Ok(root) => root,
             Err(error) => {
@@ -156,7 +157,7 @@ impl BtreeEngine {
                 txid: state.meta.txid + 1,
                 ..state.meta
             };
-            let (checksums, is_reclaim) = (writer.checksums.as_mut(), request.page_limit.is_some());
+            let checksums = writer.checksums.as_mut();
             let commit = describe(&tx, &meta, stamp, summary);
             let previous = (&*state, &writer.live, summary);
             Ok((
@@ -207,6 +208,10 @@ impl BtreeEngine {
         if let Some(generations) = &pages.generations {
             generations.commit(meta.txid, written, freed);
         }
+        *self.checksum_write_error.lock() = writer
+            .checksums
+            .as_ref()
+            .and_then(ChecksumFile::write_error);
         writer.free.commit(meta.txid, written, freed);
         writer.live.commit(written, freed);
         let free_pages = writer.free.free_pages();
@@ -286,7 +291,7 @@ fn describe<'a>(
     }
 }
 
-/// Makes a commit's checksums durable, unless `reclaim` finds no space for them.
+/// Makes a commit's checksums durable, unless the log is suspended.
 fn store_checksums(
     checksums: Option<&mut ChecksumFile>,
     (state, live, summary): (&State, &LivePages, Summary),
@@ -299,8 +304,7 @@ fn store_checksums(
         summary,
     };
     match checksums.zip(state.pages.checksums.as_ref().map(previous)) {
-        Some((file, previous)) if is_reclaim => file.commit_if_space(previous, commit),
-        Some((file, previous)) => file.commit(previous, commit),
+        Some((file, previous)) => file.commit_or_suspend(previous, commit, is_reclaim),
         None => Ok(LogRef::default()),
     }
 }

@@ -64,7 +64,7 @@ impl PageFile {
         let meta = self.metas.first()?;
         let token = self.read(self.offset(meta.slot()) + META_LEN as u64, 8);
         let token = u64::from_le_bytes(token.ok()?.try_into().ok()?);
-        let mut log = ChecksumFile::new(fs.clone(), self.path.with_added_extension("sums"), false);
+        let mut log = ChecksumFile::new(fs.clone(), &self.path, false);
         let commit = LogRef {
             token,
             checkpoint: 0,

@@ -33,4 +33,5 @@ mod soak;
 mod space;
 mod stamps;
 mod suspended_checksums;
+mod unwritable_sidecars;
 mod write_behind;

@@ -14,14 +14,16 @@ struct Opened(Box<dyn File>, ReadAhead);
 pub(super) fn open(engine: &LsmEngine, access: IndexAccess) -> io::Result<Box<dyn IndexFile>> {
     static TEMPORARIES: AtomicU64 = AtomicU64::new(0);
     let is_writable = engine.keeper.is_some();
-    let (fs, path) = (&engine.store.fs, engine.store.dir.join("index"));
+    let (fs, path) = (&engine.store.fs, LsmEngine::index_file(&engine.store.dir));
     let file = match access {
         IndexAccess::Existing if is_writable => fs.open(&path, OpenOptions::read_write())?,
         IndexAccess::Existing => fs.open(&path, OpenOptions::read_only())?,
         IndexAccess::Empty if is_writable => {
             // The index replaces the hint of earlier releases, which is harmless if it stays.
             drop(fs.remove_file(&engine.store.dir.join(HINT)));
-            fs.open(&path, OpenOptions::create_truncate())?
+            let create = || fs.open(&path, OpenOptions::create_truncate());
+            // A run as another user leaves a file that this one can only replace.
+            create().or_else(|error| fs.remove_file(&path).map_or(Err(error), |()| create()))?
         }
         IndexAccess::Temporary if is_writable => {
             let number = TEMPORARIES.fetch_add(1, Ordering::Relaxed);

@@ -147,6 +147,7 @@ pub(crate) fn open(
         cache: opening.cache,
         reserve,
         newest: RwLock::new(Arc::new(Version::new(replayed.buckets))),
+        replaced: Mutex::default(),
         readers: Arc::default(),
         file_bytes: AtomicU64::new(file_bytes),
         next_file: AtomicU64::new(state.next_file),

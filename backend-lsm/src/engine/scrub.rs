@@ -7,7 +7,6 @@ use varve_backend::{Error, Result, ScrubPosition};
 use varve_vfs::{OpenOptions, read_uncached};
 
 use crate::content::part::Part;
-use crate::content::run::Run;
 use crate::engine::LsmEngine;
 use crate::file::DataFile;
 use crate::format::block::{Header, Place, verify};
@@ -19,14 +18,7 @@ impl LsmEngine {
         max_bytes: u64,
     ) -> Result<Option<ScrubPosition>> {
         let version = self.store.newest();
-        let parts = || {
-            version
-                .buckets
-                .iter()
-                .flat_map(|(_, content)| content.runs())
-                .flat_map(Run::slots)
-                .map(|slot| &slot.part)
-        };
+        let parts = || version.parts();
         let end = match from.end {
             Some(end) => end,
             None => match parts()
@@ -62,7 +54,10 @@ impl LsmEngine {
             .first()
             .map_or(0, |first| first.start.saturating_add(max_bytes.max(1)));
         let (now, later) = ranges.split_at(ranges.partition_point(|range| range.start < limit));
-        self.verify_ranges(file, now)?;
+        // A slow read must not keep the other files on the disk.
+        let file = Arc::clone(file);
+        drop(version);
+        self.verify_ranges(&file, now)?;
         let next = later
             .first()
             .map_or(ScrubPosition::new(file.number + 1, 0), |next| {
@@ -117,7 +112,7 @@ impl LsmEngine {
 /// The byte ranges of `file` that `parts` refer to.
 fn block_ranges<'a>(
     file: &DataFile,
-    parts: impl Iterator<Item = &'a Arc<Part>>,
+    parts: impl Iterator<Item = &'a Part>,
 ) -> Result<Vec<Range<u64>>> {
     let mut ranges = Vec::from(file.dictionary_copies());
     ranges.retain(|copy| !copy.is_empty());

@@ -14,6 +14,7 @@ mod crash;
 mod damage;
 mod defaults;
 mod dictionaries;
+mod failed_reclaim;
 mod golden;
 mod lookups;
 mod model;

@@ -6,6 +6,8 @@
 //! | [`Invalid`](ErrorKind::Invalid), [`Unsupported`](ErrorKind::Unsupported), [`ReadOnly`](ErrorKind::ReadOnly), [`Locked`](ErrorKind::Locked), [`AboveCommitLimit`](ErrorKind::AboveCommitLimit) | who asked for it | the caller's own affair; the store goes on |
 //! | [`Poisoned`](ErrorKind::Poisoned), [`Closed`](ErrorKind::Closed), [`Superseded`](ErrorKind::Superseded) | who comes later | follows from what was told before |
 //!
+//! The exception is a reclaim that lacks space, descriptors or a permission, which only returns its error.
+//!
 //! A page that cannot be read is no smaller matter than one that cannot be written: the next write may need
 //! it, and an answer without it would be wrong. There is no second try either: under a memory map the
 //! process would already have ended. `docs/adr/0005-a-store-that-fails.md` says what a server makes of it.
