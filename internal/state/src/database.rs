@@ -8,14 +8,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use varve_backend::{Batch, Engine, Snapshot, copy};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_backend_lsm::LsmOptions;
+use varve_backend_btree::{BtreeEngine, BtreeOptions, Sidecar};
+use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_mvcc::{Store, schema};
 use varve_vfs::{DynFs, parent_dir};
 
-use crate::directory::layout::{
-    CUSTOM_ENGINE_PREFIX, DB, DB_SIDECARS, LSM, checksums_of, unusable,
-};
+use crate::directory::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, checksums_of, unusable};
 use crate::directory::refusal::{Engines, Evidence, ForeignStore, decide};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
@@ -128,13 +126,19 @@ impl Database {
 
     /// The paths of everything that belongs to it, whether or not they exist. The database itself comes last.
     pub fn files(&self) -> Vec<PathBuf> {
-        let sidecars = DB_SIDECARS
-            .iter()
-            .filter(|_| self.kind == EngineKind::Btree);
-        sidecars
-            .map(|name| self.dir.join(name))
-            .chain([self.path()])
-            .collect()
+        let sidecars = Sidecar::all(&self.path()).into_iter();
+        let sidecars = sidecars.filter(|_| self.kind == EngineKind::Btree);
+        sidecars.chain([self.path()]).collect()
+    }
+
+    /// The path of the saved key index, if the engine is known to have one.
+    #[doc(hidden)]
+    pub fn index_file(&self) -> Result<Option<PathBuf>, StartError> {
+        Ok(match self.kind {
+            EngineKind::Btree => Some(Sidecar::Index.of(&self.path())),
+            EngineKind::Lsm => self.current_path()?.as_deref().map(LsmEngine::index_file),
+            EngineKind::Custom => None,
+        })
     }
 
     /// Opens it, waiting for a moment if another process holds it.
@@ -192,13 +196,11 @@ impl Database {
             source,
         };
         if self.kind == EngineKind::Btree {
-            // Only an image that was rebuilt locally has checksums. If a crash leaves them behind, opening recomputes them.
-            let checksums = checksums_of(image);
-            let has_checksums = exists(&self.fs, &checksums)?;
+            // Only an image that was rebuilt locally has checksums. If they stay behind, opening recomputes them.
             self.fs.rename(image, &self.path()).map_err(io)?;
-            if has_checksums {
-                let target = checksums_of(&self.path());
-                self.fs.rename(&checksums, &target).map_err(io)?;
+            let checksums = checksums_of(image);
+            if self.fs.exists(&checksums).unwrap_or(false) {
+                drop(self.fs.rename(&checksums, &checksums_of(&self.path())));
             }
             self.fs.sync_dir(&self.dir).map_err(io)?;
             return self.open();

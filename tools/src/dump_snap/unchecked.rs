@@ -7,7 +7,9 @@ use std::path::{Path, PathBuf};
 use std::{fs, io};
 
 use anyhow::{Context as _, Result};
-use varve_state::directory::layout::{DB_SIDECARS, MEMBER_ENTRIES, SNAP, WAL};
+use varve_backend_btree::Sidecar;
+use varve_backend_lsm::LsmEngine;
+use varve_state::directory::layout::{DB, MEMBER_ENTRIES, SNAP, WAL};
 use varve_state::directory::locate::{Kind, Located, locate};
 
 use crate::console::Console;
@@ -95,8 +97,10 @@ fn is_side_file(path: &Path) -> bool {
         .filter(|it| ![WAL, SNAP].contains(it));
     // The others are an LSM store's, and the WAL's preallocated segments.
     let mut names = in_member
-        .chain(DB_SIDECARS)
-        .chain(["index", "lock", "0.tmp", "1.tmp"]);
+        .chain(LsmEngine::SIDECARS)
+        .chain(["0.tmp", "1.tmp"])
+        .map(PathBuf::from)
+        .chain(Sidecar::all(DB.as_ref()));
     match kind(path) {
         Some(Kind::WalSegment) => true,
         Some(Kind::Empty | Kind::Unknown) => names.any(|name| path.ends_with(name)),

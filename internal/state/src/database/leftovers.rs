@@ -7,11 +7,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend::{Direction, Engine, ErrorKind, KeyRange};
+use varve_backend_btree::Sidecar;
 use varve_mvcc::{hash_snapshot, schema};
 use varve_vfs::DynFs;
 
 use super::{Database, consistent_index, exists};
-use crate::directory::layout::{CONVERTED_DB, DB, DB_SIDECARS, REPLACED_LSM};
+use crate::directory::layout::{CONVERTED_DB, DB, REPLACED_LSM};
 use crate::directory::refusal::{Evidence, TwoDatabases, decide};
 use crate::engine_kind::EngineKind;
 use crate::error::StartError;
@@ -133,11 +134,11 @@ impl Database {
 
     /// Removes the caches that belong to the `db` file.
     pub(super) fn remove_sidecars(&self) -> Result<bool, StartError> {
-        self.remove_names(&DB_SIDECARS)
+        self.remove_names(&Sidecar::all(DB.as_ref()))
     }
 
     /// Durably removes entries of the database directory and returns whether any existed.
-    pub(super) fn remove_names(&self, names: &[&str]) -> Result<bool, StartError> {
+    pub(super) fn remove_names(&self, names: &[impl AsRef<Path>]) -> Result<bool, StartError> {
         let mut removed = false;
         for path in names.iter().map(|name| self.dir.join(name)) {
             removed |= remove(&self.fs, &path).map_err(|e| unusable(&path, e))?;

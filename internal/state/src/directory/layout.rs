@@ -58,15 +58,6 @@ pub const MEMBER_ENTRIES: [&str; 12] = [
 
 /// The B+tree database, in etcd's format.
 pub const DB: &str = "db";
-/// Caches and checksums that belong to [`DB`]. Only earlier releases write `db.hint`.
-pub const DB_SIDECARS: [&str; 6] = [
-    "db.freelist",
-    "db.hint",
-    "db.hint.new",
-    "db.index",
-    "db.sums",
-    "db.sums.new",
-];
 /// Ends the name of a database that was received from the leader.
 pub const RECEIVED_DB_SUFFIX: &str = ".snap.db";
 /// The B+tree file that a conversion is writing.
@@ -86,7 +77,7 @@ pub const REPLAY_SCRATCH: &str = "tmp.replay";
 
 /// The page checksums of the B+tree file `database`.
 pub fn checksums_of(database: &Path) -> PathBuf {
-    database.with_added_extension("sums")
+    varve_backend_btree::Sidecar::Checksums.of(database)
 }
 
 /// A member's directories.

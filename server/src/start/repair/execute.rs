@@ -178,12 +178,7 @@ impl Repair<'_> {
     }
 
     fn remove_saved_index(&self, case: &Case) -> Result<(), StartError> {
-        let database = &case.found.database;
-        let path = match database.kind {
-            EngineKind::Btree => Some(database.path().with_added_extension("index")),
-            EngineKind::Lsm => database.current_path()?.map(|store| store.join("index")),
-            _ => None,
-        };
+        let path = case.found.database.index_file()?;
         match path.as_ref().map(|path| (path, self.fs.remove_file(path))) {
             Some((path, Err(error))) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(unusable(path)(error))
