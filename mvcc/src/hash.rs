@@ -77,8 +77,9 @@ fn append_row(hash: u32, key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(hash, key), value)
 }
 
-/// The hash of bucket `key` at `revision`, by the rules of etcd 3.4.34, 3.5.16 and 3.6.
-pub(crate) fn hash_kv(view: &ReadView, revision: i64) -> Result<HashKv> {
+/// The hash of bucket `key` at `revision`, by the rules of etcd 3.4.34, 3.5.16 and 3.6. `None` if `proceed`, which is
+/// called for each row, returns false.
+fn hash_kv(view: &ReadView, revision: i64, proceed: &dyn Fn() -> bool) -> Result<Option<HashKv>> {
     let (current, compacted) = (view.revision(), view.compact_revision());
     if revision > 0 && revision < compacted {
         return Err(Error::Compacted);
@@ -101,6 +102,9 @@ pub(crate) fn hash_kv(view: &ReadView, revision: i64) -> Result<HashKv> {
     };
     let mut rows = view.view.scan(KEY, &range, Direction::Forward)?;
     while let Some((key, value)) = rows.next()? {
+        if !proceed() {
+            return Ok(None);
+        }
         let row = RowKey::decode(&key)?;
         if row.revision.main <= compacted {
             let kept = if keeps_something {
@@ -117,20 +121,23 @@ pub(crate) fn hash_kv(view: &ReadView, revision: i64) -> Result<HashKv> {
         }
         hash = append_row(hash, &key, &value);
     }
-    Ok(HashKv {
+    Ok(Some(HashKv {
         hash,
         compact_revision: compacted,
         hash_revision: at,
         current_revision: current,
-    })
+    }))
 }
 
 impl ReadView {
-    /// The hash of all rows up to this view's revision. Unlike [`Store::hash_kv`](crate::Store::hash_kv), it never
-    /// returns the remembered hash of a compaction.
+    /// Like [`Store::hash_kv_while`](crate::Store::hash_kv_while), but never returns the remembered hash of a compaction.
     #[doc(hidden)]
-    pub fn hash_kv(&self) -> Result<HashKv> {
-        Error::heard(&self.view, hash_kv(self, 0))
+    pub fn hash_kv_while(
+        &self,
+        revision: i64,
+        proceed: &dyn Fn() -> bool,
+    ) -> Result<Option<HashKv>> {
+        Error::heard(&self.view, hash_kv(self, revision, proceed))
     }
 }
 

@@ -219,14 +219,30 @@ impl Store {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn hash_kv(&self, revision: i64) -> Result<HashKv> {
+        let hash = self.hash_kv_while(revision, &|| true)?;
+        Ok(hash.expect("the scan is never interrupted"))
+    }
+
+    /// Like [`hash_kv`](Self::hash_kv), but returns `None` as soon as `proceed` returns false.
+    #[doc(hidden)]
+    pub fn hash_kv_while(
+        &self,
+        revision: i64,
+        proceed: &dyn Fn() -> bool,
+    ) -> Result<Option<HashKv>> {
         if let Some(hash) = self.core().hashes.get(revision) {
-            return Ok(HashKv {
+            return Ok(Some(HashKv {
                 current_revision: self.revision(),
                 ..hash
-            });
+            }));
         }
-        let view = self.core().read_view();
-        Error::heard(&view.view, hash::hash_kv(&view, revision))
+        self.core().read_view().hash_kv_while(revision, proceed)
+    }
+
+    /// Why the last checkpoint of the key index could not be written, which slows down the next open.
+    #[doc(hidden)]
+    pub fn index_write_error(&self) -> Option<String> {
+        self.core().checkpoints.write_error.lock().clone()
     }
 
     /// The hashes of recent compactions in revision order, for corruption checks between members.

@@ -29,6 +29,7 @@ pub(crate) mod archive;
 pub(crate) mod compactor;
 pub(crate) mod comparison;
 pub(crate) mod corruption;
+mod derived_files;
 pub(crate) mod fork_check;
 pub(crate) mod join_check;
 pub(crate) mod lease_expiry;
@@ -80,6 +81,7 @@ pub(crate) fn after_joining(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
         shedding::run(core()).boxed(),
         scrub::run(core()).boxed(),
         peer_flags::run(core()).boxed(),
+        derived_files::run(core()).boxed(),
     ];
     if let Some(every) = checks.periodic {
         tasks.push(corruption::run_periodic(core(), every).boxed());

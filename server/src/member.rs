@@ -20,6 +20,7 @@ mod peer_urls;
 pub(crate) mod proposal;
 pub(crate) mod quota;
 mod quota_state;
+pub(crate) mod readers;
 pub(crate) mod reads;
 pub(crate) mod reconfigure;
 pub(crate) mod remote;

@@ -57,6 +57,7 @@ fn is_wanted(core: &Core) -> bool {
     }
     let is_small = || core.writer.lock().index.keys() < core.options.hint_from_keys;
     if state.role == Role::Store && is_small() {
+        *state.write_error.lock() = None;
         state.take_request();
         state.set_due(state.cost().saturating_add(interval(core, 0)));
         return false;
@@ -139,9 +140,18 @@ pub(super) fn attempt(core: &Core, current: &mut Option<Current>) {
     // Otherwise, each transaction would wake the background thread meanwhile.
     state.set_due(u64::MAX);
     match save(core, current).and_then(|written| Ok(written.max(shrink(core, current)?))) {
-        Ok(written) => state.set_due(interval(core, written)),
+        Ok(written) => {
+            *state.write_error.lock() = None;
+            state.set_due(interval(core, written));
+        }
         Err(error) if error.kind() == io::ErrorKind::Unsupported => {}
-        Err(_) => state.set_due(state.cost().saturating_add(interval(core, 0))),
+        Err(error) => {
+            // A compaction only postpones the checkpoint.
+            if error.kind() != io::ErrorKind::Interrupted {
+                *state.write_error.lock() = Some(error.to_string());
+            }
+            state.set_due(state.cost().saturating_add(interval(core, 0)));
+        }
     }
 }
 

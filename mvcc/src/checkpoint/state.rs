@@ -68,6 +68,8 @@ pub(crate) struct Checkpoints {
     pub role: Role,
     /// Held while a checkpoint is written or extended, and taken before all other locks.
     pub(crate) current: Mutex<Option<Current>>,
+    /// Why the last attempt failed.
+    pub(crate) write_error: Mutex<Option<String>>,
     /// A compaction may delete the tombstones up to this main revision.
     covered: AtomicI64,
     rows: AtomicU64,
@@ -91,6 +93,7 @@ impl Checkpoints {
         Self {
             role,
             current: Mutex::new(None),
+            write_error: Mutex::default(),
             covered: AtomicI64::new(i64::MAX),
             rows: AtomicU64::new(0),
             bytes: AtomicU64::new(0),

@@ -422,3 +422,17 @@ fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
     assert_eq!(found.pairs().unwrap()[0].lease, 3);
     assert_eq!(store.lessor().lease_of(&key(1)), None);
 }
+
+#[test]
+fn a_failed_checkpoint_is_reported_until_one_succeeds() {
+    let (disk, store) = filled(Role::Store, 1);
+    let attempt = || {
+        super::keeper::attempt(store.core(), &mut store.core().checkpoints.current.lock());
+        store.index_write_error()
+    };
+    store.write().put(key(5), "".into(), 0).unwrap();
+    store.backend().force_commit().unwrap();
+    disk.fail_at(disk.op_count(), varve_vfs::Fault::Enospc);
+    assert!(attempt().is_some() && store.failure().is_none());
+    assert_eq!(attempt(), None);
+}

@@ -5,9 +5,8 @@ use std::sync::Arc;
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{
-    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DefragmentResponse, DowngradeInfo,
-    HashKvRequest, HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse,
-    StatusResponse,
+    AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeInfo, HashKvRequest,
+    HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
 };
 use varve_rpc::{EncodedMessage, RpcError, Status};
 use varve_state::apply::Applied;
@@ -15,12 +14,13 @@ use varve_state::apply::Applied;
 use super::blocking::blocking;
 use super::header;
 use super::kv::unexpected;
-use crate::config::Gate;
 use crate::member::core::Core;
 
+mod defragment;
 mod downgrade;
 mod snapshot;
 
+pub(super) use defragment::defragment;
 pub(super) use downgrade::downgrade;
 pub(super) use snapshot::snapshot;
 
@@ -98,51 +98,6 @@ fn describe(alarm: &AlarmMember) -> String {
         Ok(kind) => format!("{member}alarm:{} ", kind.as_str_name()),
         Err(_) => format!("{member}alarm:{} ", alarm.alarm),
     }
-}
-
-/// While this lives, the health service says that the member does not serve, if the operator wants that of a
-/// defragmentation. Requests are answered all the same.
-struct Pause<'c>(Option<&'c Core>);
-
-impl<'c> Pause<'c> {
-    fn begin(core: &'c Core) -> Self {
-        let wanted = core.config().is_on(Gate::StopGrpcServiceOnDefrag);
-        let core = wanted.then_some(core);
-        if let Some(core) = core {
-            core.pauses().send_modify(|pauses| *pauses += 1);
-        }
-        Self(core)
-    }
-}
-
-impl Drop for Pause<'_> {
-    fn drop(&mut self) {
-        if let Some(core) = self.0 {
-            core.pauses().send_modify(|pauses| *pauses -= 1);
-        }
-    }
-}
-
-/// Gives unused space back. etcd's answer has no header.
-pub(super) async fn defragment(core: &Arc<Core>) -> Result<EncodedMessage, Status> {
-    let core = Arc::clone(core);
-    blocking(move || {
-        let _pause = Pause::begin(&core);
-        let began = Instant::now();
-        core.metrics().defrag_started();
-        let backend = core.store().backend();
-        let reclaimed = backend.force_commit().and_then(|()| backend.reclaim());
-        core.metrics().defrag_ended(began.elapsed());
-        let reclaimed = reclaimed?;
-        tracing::info!(
-            bytes_before = reclaimed.bytes_before,
-            bytes_after = reclaimed.bytes_after,
-            took = ?began.elapsed(),
-            "finished defragmenting"
-        );
-        Ok(EncodedMessage::encode(&DefragmentResponse { header: None }))
-    })
-    .await
 }
 
 pub(super) async fn hash(core: &Arc<Core>) -> Result<EncodedMessage, Status> {

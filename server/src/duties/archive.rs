@@ -15,6 +15,9 @@ use varve_state::apply::Image;
 use varve_state::apply::v2_store::V2View;
 use varve_state::propose::Proposal;
 
+use crate::member::core::Core;
+use crate::member::readers::{Readers, Revocable};
+
 /// Passes a member's applied entries to the archive's [`Recorder`].
 #[derive(Clone)]
 pub(crate) struct ArchiveTap {
@@ -49,12 +52,14 @@ impl ArchiveTap {
     }
 
     /// The archiver's access to the running member.
-    pub(crate) fn source(&self, node: &Node, max_learners: usize, seed: u64) -> Box<dyn Source> {
+    pub(crate) fn source(&self, core: &Core, seed: u64) -> Box<dyn Source> {
+        let node = core.node();
         self.status.get_or_init(|| Arc::clone(node.published()));
         Box::new(MemberSource {
             tap: self.clone(),
             node: node.clone(),
-            max_learners,
+            readers: Arc::clone(core.readers()),
+            max_learners: core.config().max_learners,
             request_ids: Mutex::new(fastrand::Rng::with_seed(seed)),
         })
     }
@@ -63,6 +68,7 @@ impl ArchiveTap {
 struct MemberSource {
     tap: ArchiveTap,
     node: Node,
+    readers: Arc<Readers>,
     max_learners: usize,
     request_ids: Mutex<fastrand::Rng>,
 }
@@ -89,7 +95,13 @@ impl Source for MemberSource {
 
     fn database(&self) -> io::Result<(u64, Box<dyn Read>)> {
         let image = self.tap.store.export().map_err(io::Error::other)?.image;
-        Ok((image.len(), Box::new(Image(image))))
+        let len = image.len();
+        let held = self.readers.hold("archive", Mutex::new(Image(image)));
+        // With `take`, a revocation after the last byte does not fail the upload.
+        Ok((
+            len,
+            Box::new(Base(held.map_err(io::Error::other)?).take(len)),
+        ))
     }
 
     fn extra_state(&self) -> String {
@@ -106,9 +118,19 @@ impl Source for MemberSource {
     }
 
     fn checkpoint(&self, revision: i64) -> Option<Checkpoint> {
-        let hash = self.tap.store.hash_kv(revision).ok()?;
+        let hash = self.readers.hash_kv(&self.tap.store, revision).ok()?;
         (revision > self.tap.store.compact_revision())
             .then(|| Checkpoint::new(revision, hash.compact_revision, hash.hash))
+    }
+}
+
+/// The image for a base snapshot. Reading a revoked one fails the upload, which the archiver reports and retries.
+struct Base(Arc<Revocable<Mutex<Image>>>);
+
+impl Read for Base {
+    fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.with(|image| image.lock().read(buf));
+        read.map_err(io::Error::other)?
     }
 }
 

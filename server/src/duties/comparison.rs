@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use varve_mvcc::HashKv;
 use varve_raftnode::membership::Member;
 use varve_state::directory::evidence::Fingerprint;
 
@@ -178,6 +179,13 @@ async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>) -> Result<State, String
     state.map_err(|error| error.to_string())?
 }
 
+/// This member's side of a comparison with etcd.
+pub(super) async fn hash(core: &Arc<Core>, revision: i64) -> Result<HashKv, String> {
+    let core = Arc::clone(core);
+    let hashed = spawn_blocking(move || core.readers().hash_kv(core.store(), revision));
+    hashed.await.map_err(|error| error.to_string())?
+}
+
 fn fingerprint(core: &Core) -> Option<Fingerprint> {
     let snapshot = core.store().backend().engine().snapshot().ok()?;
     Fingerprint::of(&*snapshot)
@@ -225,7 +233,7 @@ async fn pin_together<'a>(
     // Under load, the index has to be far enough ahead for the request to arrive in time.
     let mut lead = 0;
     for _ in 0..ATTEMPTS {
-        let current = core.pins().current()?;
+        let current = core.pins().pin_from(0).await?;
         let index = current.index + lead;
         let own = async {
             match lead {
@@ -310,10 +318,15 @@ pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
     }
     // etcd can confirm the keys. Its releases hash differently, so a mismatch proves nothing.
     let revision = core.store().revision();
-    let hashes = join_all(voters.iter().map(|voter| peer_hash(core, voter, revision))).await;
+    let hashes = join_all(voters.iter().map(async |voter| {
+        // A comparison with a Varve member that was interrupted must not pass on the keys alone.
+        etcd_url(core, voter).await.ok()??;
+        peer_hash(core, voter, revision).await
+    }))
+    .await;
     if hashes.iter().any(Option::is_some)
         && !core.database_is_copy()
-        && let Ok(own) = super::corruption::hash(core, revision).await
+        && let Ok(own) = hash(core, revision).await
         && hashes.iter().flatten().any(|theirs| {
             (theirs.hash, theirs.compact_revision) == (own.hash, own.compact_revision)
         })

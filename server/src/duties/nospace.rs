@@ -194,12 +194,22 @@ impl Task<'_> {
         }
         let bytes_before = self.core.quota_used_bytes();
         let min_bytes = self.quota.min(bytes_before) / 1000;
+        // Repeated attempts for little space must not interrupt every backup.
+        let min_excluding_bytes = if interval.is_zero() {
+            min_bytes
+        } else {
+            self.quota / 100
+        };
+        let readers = Arc::clone(self.core.readers());
         let reclaimed = spawn_blocking(move || {
             let backend = store.backend();
-            let is_worthwhile = backend.engine().reclaimable_bytes() > min_bytes;
+            let bytes = backend.engine().reclaimable_bytes();
+            let _exclusion = (bytes > min_excluding_bytes).then(|| readers.exclude());
+            let is_worthwhile = bytes > min_bytes;
             is_worthwhile.then(|| backend.reclaim()).transpose()
         });
-        reclaimed.await.map_err(|_| RpcError::Stopped)??;
+        let reclaimed = reclaimed.await.map_err(|_| RpcError::Stopped)?;
+        reclaimed.map_err(|error| Status::unknown(error.to_string()))?;
         let bytes_after = self.core.quota_used_bytes();
         if bytes_before.saturating_sub(bytes_after) > self.quota / 100 {
             tracing::info!(bytes_before, bytes_after, "reclaimed free database pages");

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::time::{MissedTickBehavior, interval};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 use varve_rpc::Status;
 use varve_vfs::{File, Fs, OpenOptions, durable};
 
@@ -18,13 +18,17 @@ use crate::member::times::{Sample, Times};
 use crate::runtime::{spawn_blocking, unix_ms};
 
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The pause after a failed write. The samples stay in memory meanwhile.
+const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// Loads the samples and returns the background task. Call it before serving clients, so that a sample precedes every
 /// audit record.
 pub(crate) fn run(core: Arc<Core>) -> impl Future<Output = ()> {
     let revision = core.store().revision();
     let stored = read(&**core.files().0, &core.files().1.times(), revision);
-    let is_usable = stored.as_ref().inspect_err(|error| warn(error)).is_ok();
+    // An unreadable file is not replaced, because a later start may be able to read its samples.
+    let is_usable = stored.is_ok();
+    report(&core, stored.as_ref().err());
     core.times().load(stored.unwrap_or_default());
     let now_ms = unix_ms();
     let is_current = core.node().published().reads_are_linearizable();
@@ -33,10 +37,10 @@ pub(crate) fn run(core: Arc<Core>) -> impl Future<Output = ()> {
     sample(core, is_usable)
 }
 
-async fn sample(core: Arc<Core>, mut has_file: bool) {
+async fn sample(core: Arc<Core>, has_file: bool) {
     let mut ticks = interval(INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut file = None;
+    let (mut file, mut retry_at) = (None, Instant::now());
     loop {
         ticks.tick().await;
         let read_ms = unix_ms();
@@ -48,18 +52,25 @@ async fn sample(core: Arc<Core>, mut has_file: bool) {
         if core.times().thin() {
             file = None;
         }
-        if !has_file || (sample.is_none() && file.is_some()) {
+        if !has_file || Instant::now() < retry_at || (sample.is_none() && file.is_some()) {
             continue;
         }
-        let (core, open) = (Arc::clone(&core), file.take());
+        let (member, open) = (Arc::clone(&core), file.take());
         let stored = spawn_blocking(move || match open {
             Some(open) => append(open, sample.as_slice()),
-            None => rewrite(&**core.files().0, &core.files().1.times(), core.times()),
+            None => rewrite(
+                &**member.files().0,
+                &member.files().1.times(),
+                member.times(),
+            ),
         });
         // The task fails only when the runtime shuts down.
         let Ok(stored) = stored.await else { return };
-        file = stored.inspect_err(warn).ok();
-        has_file = file.is_some();
+        report(&core, stored.as_ref().err());
+        match stored {
+            Ok(open) => file = Some(open),
+            Err(_) => retry_at = Instant::now() + RETRY_AFTER,
+        }
     }
 }
 
@@ -71,8 +82,8 @@ async fn catch_up(core: &Core) -> Result<(), Status> {
     core.wait_applied(read_index(core.node()).await?).await
 }
 
-fn warn(error: &io::Error) {
-    tracing::warn!(%error, "failed to write member/times; revision timestamps are kept in memory only");
+fn report(core: &Core, error: Option<&io::Error>) {
+    core.metrics().faults().set_derived_file("times", error);
 }
 
 /// The file and its length.

@@ -36,6 +36,7 @@ use crate::member::digest::Pins;
 use crate::member::events::{LeaderElected, LeaderWatch};
 use crate::member::handover::Handover;
 use crate::member::quota_state::Quota;
+use crate::member::readers::Readers;
 use crate::member::reads;
 use crate::member::times::Times;
 use crate::observe::audit::AuditLog;
@@ -233,6 +234,10 @@ impl Core {
 
     pub(crate) fn pins(&self) -> &Arc<Pins> {
         &self.parts.pins
+    }
+
+    pub(crate) fn readers(&self) -> &Arc<Readers> {
+        &self.parts.pins.readers
     }
 
     pub(crate) fn files(&self) -> (&DynFs, DataDir) {

@@ -1,19 +1,22 @@
 //! Pins the state at an exact applied index, so that members can compare it while writes continue.
+//!
+//! An entry changes the membership, the rows and the key index one after another, and a view's consistent index can even
+//! advance after the view was taken. A view is therefore pinned only if its index is that of the last *completed* entry.
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::watch;
-use varve_backend::{Bucket, Direction, KeyRange};
+use tokio::sync::oneshot;
+use varve_backend::{Bucket, Direction, KeyRange, View};
 use varve_mvcc::{ReadView, Store, schema};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
-use varve_state::apply::ClusterView;
 use varve_state::directory::repair::replicated;
 
+use super::readers::{Readers, Revocable};
+use crate::config::EngineKind;
 use crate::peers::routes::Digest;
 
 /// How long to wait for an index that has not been applied yet.
@@ -23,66 +26,67 @@ const PIN_LIFETIME: Duration = Duration::from_secs(10);
 /// Each member requests one pin at a time.
 const MAX_PINS: usize = 64;
 
+/// Checksums of the compared state that is not read from the store.
+#[derive(Clone, Copy, Default)]
+struct Membership {
+    members: u32,
+    conf_state: u32,
+}
+
 /// The state after one entry.
 pub(crate) struct Pinned {
     pub(crate) index: u64,
-    view: ReadView,
-    cluster: Cluster,
-    conf_state: Option<u32>,
+    view: Arc<Revocable<ReadView>>,
+    membership: Membership,
     digest: OnceLock<Result<Digest, String>>,
 }
 
 impl Pinned {
-    pub(crate) fn capture(store: &Store, cluster: &ClusterView) -> varve_mvcc::Result<Self> {
-        let view = store.read();
-        Ok(Self {
-            index: schema::consistent_index(view.backend_view())?.unwrap_or_default(),
-            view,
-            cluster: cluster.read().clone(),
-            conf_state: None,
-            digest: OnceLock::new(),
-        })
-    }
-
-    /// Reads the whole database on the first call.
+    /// Reads the whole database on the first call. Fails if the view is revoked before that ends.
     pub(crate) fn digest(&self) -> Result<Digest, String> {
-        let compute = || self.compute().map_err(|error| error.to_string());
+        let compute = || self.view.scan(|view, proceed| self.compute(view, proceed));
         self.digest.get_or_init(compute).clone()
     }
 
-    fn compute(&self) -> varve_mvcc::Result<Digest> {
-        let auth = self.hash_bucket(0, schema::AUTH)?;
-        let auth = self.hash_bucket(auth, schema::AUTH_ROLES)?;
-        let members = self.cluster.members().fold(0, |hash, member| {
-            let mut urls = member.peer_urls.clone();
-            urls.sort_unstable();
-            let text = format!("{} {} {urls:?}", member.id, member.is_learner);
-            crc32c::crc32c_append(hash, text.as_bytes())
-        });
-        Ok(Digest {
-            revision: self.view.revision(),
-            compact_revision: self.view.compact_revision(),
-            keys: self.view.hash_kv()?.hash,
-            auth: self.hash_bucket(auth, schema::AUTH_USERS)?,
-            leases: self.hash_bucket(0, schema::LEASE)?,
-            members,
-            conf_state: self.conf_state,
-        })
+    fn compute(
+        &self,
+        view: &ReadView,
+        proceed: &dyn Fn() -> bool,
+    ) -> varve_mvcc::Result<Option<Digest>> {
+        let Some(keys) = view.hash_kv_while(0, proceed)? else {
+            return Ok(None);
+        };
+        let rows = view.backend_view();
+        let auth = hash_bucket(rows, 0, schema::AUTH)?;
+        let auth = hash_bucket(rows, auth, schema::AUTH_ROLES)?;
+        Ok(Some(Digest {
+            revision: view.revision(),
+            compact_revision: view.compact_revision(),
+            keys: keys.hash,
+            auth: hash_bucket(rows, auth, schema::AUTH_USERS)?,
+            leases: hash_bucket(rows, 0, schema::LEASE)?,
+            members: self.membership.members,
+            conf_state: Some(self.membership.conf_state),
+        }))
     }
+}
 
-    fn hash_bucket(&self, mut hash: u32, bucket: Bucket) -> varve_mvcc::Result<u32> {
-        let view = self.view.backend_view();
-        let mut rows = view.scan(bucket, &KeyRange::all(), Direction::Forward)?;
-        while let Some((key, value)) = rows.next()? {
-            // etcd writes this row only once authentication has been enabled.
-            if bucket == schema::AUTH && key == "authEnabled" && value[..] == [0] {
-                continue;
-            }
-            hash = crc32c::crc32c_append(hash, &key);
-            hash = crc32c::crc32c_append(hash, &replicated(bucket, value));
+fn hash_bucket(view: &View, mut hash: u32, bucket: Bucket) -> varve_mvcc::Result<u32> {
+    let mut rows = view.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+    while let Some((key, value)) = rows.next()? {
+        // etcd writes this row only once authentication has been enabled.
+        if bucket == schema::AUTH && key == "authEnabled" && value[..] == [0] {
+            continue;
         }
-        Ok(hash)
+        hash = crc32c::crc32c_append(hash, &key);
+        hash = crc32c::crc32c_append(hash, &replicated(bucket, value));
     }
+    Ok(hash)
+}
+
+/// `None` after a read error, which the backend reports itself.
+fn applied_index(view: &View) -> Option<u64> {
+    Some(schema::consistent_index(view).ok()?.unwrap_or_default())
 }
 
 /// Why an index was not pinned.
@@ -93,16 +97,21 @@ pub(crate) enum Missed {
     NotReached,
 }
 
-type Slot = watch::Sender<Option<Arc<Pinned>>>;
+#[derive(Default)]
+struct State {
+    /// The last completed entry. `None` during a conf change or the installation of a snapshot.
+    completed: Option<u64>,
+    membership: Membership,
+    /// Callers that wait for the first state at or after an index.
+    waiting: Vec<(u64, oneshot::Sender<Arc<Pinned>>)>,
+    /// Pins that a peer may still ask to hash.
+    kept: BTreeMap<u64, Arc<Pinned>>,
+}
 
 pub(crate) struct Pins {
     store: Store,
-    cluster: ClusterView,
-    /// A checksum of Raft's configuration at the last applied entry.
-    conf_state: AtomicU32,
-    slots: Mutex<BTreeMap<u64, Slot>>,
-    /// The highest index that was ever requested. It keeps the lock off the apply path.
-    highest: AtomicU64,
+    pub(super) readers: Arc<Readers>,
+    state: Mutex<State>,
 }
 
 impl std::fmt::Debug for Pins {
@@ -112,68 +121,108 @@ impl std::fmt::Debug for Pins {
 }
 
 impl Pins {
-    pub(crate) fn new(store: Store, cluster: ClusterView) -> Arc<Self> {
+    pub(crate) fn new(store: Store, engine: EngineKind, quota: Option<u64>) -> Arc<Self> {
         Arc::new(Self {
+            readers: Readers::new(store.backend(), engine, quota),
             store,
-            cluster,
-            conf_state: AtomicU32::new(0),
-            slots: Mutex::default(),
-            highest: AtomicU64::new(0),
+            state: Mutex::default(),
         })
     }
 
-    pub(crate) fn current(&self) -> Option<Arc<Pinned>> {
-        let mut pinned = Pinned::capture(&self.store, &self.cluster).ok()?;
-        pinned.conf_state = Some(self.conf_state.load(SeqCst));
-        Some(Arc::new(pinned))
+    /// Called by the applier before it installs a snapshot.
+    pub(crate) fn suspend(&self) {
+        self.state.lock().completed = None;
     }
 
-    pub(crate) fn set_conf_state(&self, state: &ConfState) {
-        self.conf_state
-            .store(crc32c::crc32c(&state.encode_to_vec()), SeqCst);
+    /// Called by the applier before the rest of a conf change.
+    pub(crate) fn set_conf_state(&self, conf_state: &ConfState) {
+        let mut state = self.state.lock();
+        state.completed = None;
+        state.membership.conf_state = crc32c::crc32c(&conf_state.encode_to_vec());
     }
 
-    /// Called by the applier after each entry.
-    pub(crate) fn reached(&self, index: u64) {
-        if index <= self.highest.load(SeqCst)
-            && let Some(slot) = self.slots.lock().get(&index)
-            && let Some(pinned) = self.current().filter(|pinned| pinned.index == index)
-        {
-            slot.send_replace(Some(pinned));
-        }
-    }
-
-    pub(crate) async fn pin(self: &Arc<Self>, index: u64) -> Result<Arc<Pinned>, Missed> {
-        let mut slot = self.subscribe(index).ok_or(Missed::NotReached)?;
-        // After the subscription, so that the applier cannot pass the index unseen.
-        self.reached(index);
-        let applied = self.current().map_or(0, |current| current.index);
-        if applied > index && slot.borrow().is_none() {
-            return Err(Missed::Passed(applied));
-        }
-        match tokio::time::timeout(REACH_TIMEOUT, slot.wait_for(Option::is_some)).await {
-            Ok(Ok(pinned)) => pinned.clone().ok_or(Missed::NotReached),
-            _ => Err(Missed::NotReached),
-        }
-    }
-
-    fn subscribe(self: &Arc<Self>, index: u64) -> Option<watch::Receiver<Option<Arc<Pinned>>>> {
-        let mut slots = self.slots.lock();
-        if slots.len() >= MAX_PINS {
-            return None;
-        }
-        let slot = slots.entry(index).or_insert_with(|| {
-            let pins = Arc::downgrade(self);
-            drop(tokio::spawn(async move {
-                tokio::time::sleep(PIN_LIFETIME).await;
-                drop(
-                    pins.upgrade()
-                        .and_then(|pins| pins.slots.lock().remove(&index)),
-                );
-            }));
-            watch::Sender::new(None)
+    /// Called by the applier once it has loaded a database or stored a conf change.
+    pub(crate) fn set_members(&self, cluster: &Cluster) {
+        let mut state = self.state.lock();
+        state.membership.members = cluster.members().fold(0, |hash, member| {
+            let mut urls = member.peer_urls.clone();
+            urls.sort_unstable();
+            let text = format!("{} {} {urls:?}", member.id, member.is_learner);
+            crc32c::crc32c_append(hash, text.as_bytes())
         });
-        self.highest.fetch_max(index, SeqCst);
-        Some(slot.subscribe())
+        state.completed = applied_index(&self.store.backend().view());
+        self.serve_waiting(&mut state);
+    }
+
+    /// Called by the applier after each entry, including replayed ones that the database already has.
+    pub(crate) fn reached(&self, index: u64) {
+        let mut state = self.state.lock();
+        state.completed = state.completed.max(Some(index));
+        self.serve_waiting(&mut state);
+    }
+
+    fn serve_waiting(&self, state: &mut State) {
+        let is_awaited = |index: &u64| state.waiting.iter().any(|(from, _)| from <= index);
+        let Some(index) = state.completed.filter(is_awaited) else {
+            return;
+        };
+        let view = self.store.read();
+        // An entry's rows become visible together with its index. The applier calls again when that entry is complete.
+        if applied_index(view.backend_view()) != Some(index) {
+            return;
+        }
+        let pinned = self.readers.hold("comparison", view).map(|view| {
+            Arc::new(Pinned {
+                index,
+                view,
+                membership: state.membership,
+                digest: OnceLock::new(),
+            })
+        });
+        for (_, caller) in state.waiting.extract_if(.., |(from, _)| *from <= index) {
+            if let Ok(pinned) = &pinned {
+                drop(caller.send(Arc::clone(pinned)));
+            }
+        }
+    }
+
+    /// Pins the current state, or else the first one from `index` on.
+    pub(crate) async fn pin_from(&self, index: u64) -> Option<Arc<Pinned>> {
+        let (caller, pinned) = oneshot::channel();
+        {
+            let mut state = self.state.lock();
+            state.waiting.retain(|(_, caller)| !caller.is_closed());
+            if state.waiting.len() + state.kept.len() >= MAX_PINS {
+                return None;
+            }
+            state.waiting.push((index, caller));
+            self.serve_waiting(&mut state);
+        }
+        tokio::time::timeout(REACH_TIMEOUT, pinned).await.ok()?.ok()
+    }
+
+    /// Pins the state at `index`, and keeps it for later calls.
+    pub(crate) async fn pin(self: &Arc<Self>, index: u64) -> Result<Arc<Pinned>, Missed> {
+        let kept = self.state.lock().kept.get(&index).cloned();
+        if let Some(kept) = kept.filter(|kept| kept.view.check().is_ok()) {
+            return Ok(kept);
+        }
+        let pinned = self.pin_from(index).await.ok_or(Missed::NotReached)?;
+        if pinned.index > index {
+            return Err(Missed::Passed(pinned.index));
+        }
+        self.state.lock().kept.insert(index, Arc::clone(&pinned));
+        let pins = Arc::downgrade(self);
+        drop(tokio::spawn(async move {
+            tokio::time::sleep(PIN_LIFETIME).await;
+            drop(
+                pins.upgrade()
+                    .and_then(|pins| pins.state.lock().kept.remove(&index)),
+            );
+        }));
+        Ok(pinned)
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -39,6 +39,9 @@ impl ApplyObserver for AppliedObserver {
     }
 
     fn restoring(&self, in_progress: bool) {
+        if in_progress {
+            self.pins.suspend();
+        }
         self.metrics.applying_snapshot(in_progress);
     }
 
@@ -51,6 +54,7 @@ impl ApplyObserver for AppliedObserver {
     }
 
     fn membership_changed(&self, cluster: &Cluster) {
+        self.pins.set_members(cluster);
         self.links.sync(cluster);
     }
 }

@@ -15,6 +15,7 @@ use varve_state::apply::quota::{counted_bytes, txn_cost};
 use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
+pub(crate) use super::quota_state::reserve_bytes;
 use crate::runtime::spawn_blocking;
 
 /// The key through which Kubernetes' API servers coordinate compaction.
@@ -25,11 +26,6 @@ const MAX_COMPACTOR_VALUE_BYTES: usize = 20;
 const FAR_BYTES: u64 = 1 << 30;
 /// How long writes wait for a commit. A slow disk must not stop a member that can serve from memory.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
-
-/// The last part of the quota, which only Kubernetes' compactor and deletes may use: 5%, within limits.
-pub(crate) fn reserve_bytes(quota: u64) -> u64 {
-    (quota / 20).clamp(256 << 10, 512 << 20).min(quota / 4)
-}
 
 impl Core {
     /// The database size that counts against the quota, as of the last backend commit.

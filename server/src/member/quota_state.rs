@@ -5,6 +5,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 /// writes through other members.
 const UNCOMMITTED_SHARE: u64 = 8;
 
+/// The last part of the quota, which only Kubernetes' compactor and deletes may use: 5%, within limits.
+pub(crate) fn reserve_bytes(quota: u64) -> u64 {
+    (quota / 20).clamp(256 << 10, 512 << 20).min(quota / 4)
+}
+
 /// The state of the quota checks.
 #[derive(Debug, Default)]
 pub(crate) struct Quota {

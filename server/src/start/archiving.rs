@@ -57,7 +57,7 @@ pub(crate) fn archiver(
         &config.initial_cluster_token,
     );
     let local = Local::new(writer, fs.clone(), dir.member(), dir.wal, nonces[0]);
-    let source = tap.source(core.node(), config.max_learners, nonces[1]);
+    let source = tap.source(core, nonces[1]);
     let archiver = Archiver::new(repository, policy, local, tap.recorder, source);
     core.metrics()
         .observe_archive(Arc::clone(archiver.health()));

@@ -15,7 +15,13 @@ pub(super) fn give_back_unused(store: &Store, threshold: u64) -> Result<()> {
         );
         return Ok(());
     }
-    let reclaimed = backend.reclaim()?;
+    let reclaimed = match backend.reclaim() {
+        Err(error) if backend.failure().is_none() => {
+            tracing::warn!(%error, "failed to defragment");
+            return Ok(());
+        }
+        reclaimed => reclaimed?,
+    };
     tracing::info!(
         bytes_before = reclaimed.bytes_before,
         bytes_after = reclaimed.bytes_after,

@@ -179,7 +179,7 @@ pub(crate) fn assemble(
     drop(view);
     let waiters = Arc::new(Waiters::default());
     let v2 = Arc::new(RwLock::new(v2));
-    let pins = Pins::new(store.clone(), Arc::clone(&cluster));
+    let pins = Pins::new(store.clone(), database.kind, config.quota_bytes());
     pins.set_conf_state(&boot.conf_state);
     let parts = ApplierParts {
         store,

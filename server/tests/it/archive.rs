@@ -21,6 +21,7 @@ use crate::harness::{Member, Server, require_varve, scratch};
 mod bucket;
 mod object_store;
 mod recovery;
+mod yielding;
 
 use bucket::{Bucket, Mood};
 

@@ -24,6 +24,7 @@ mod commands;
 mod concurrency;
 mod crash;
 mod damage;
+mod derived_files;
 mod diagnosis;
 mod embedded;
 mod engines;

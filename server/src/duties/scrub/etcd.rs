@@ -11,8 +11,8 @@ use varve_mvcc::HashKv;
 use varve_raftnode::membership::Member;
 
 use super::results::{Method, Outcome, Results};
-use crate::duties::comparison::{etcd_url, other_voters};
-use crate::duties::corruption::{HashAnswer, ask, hash};
+use crate::duties::comparison::{etcd_url, hash, other_voters};
+use crate::duties::corruption::{HashAnswer, ask};
 use crate::member::core::Core;
 
 /// The compared revision is this old, so that the voters have applied it.
@@ -119,9 +119,7 @@ impl Voter {
         let revision = revision
             .max(store.compact_revision() + 1)
             .min(store.revision());
-        let own = hash(core, revision)
-            .await
-            .map_err(|error| error.to_string())?;
+        let own = hash(core, revision).await?;
         let began = Instant::now();
         let compared = compare(core, url, own).await;
         self.scan_time = began.elapsed();

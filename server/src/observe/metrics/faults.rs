@@ -49,6 +49,7 @@ pub(crate) struct Faults {
     actions: IntCounterVec,
     disk_state: IntGauge,
     pub(crate) flags_lack_peers: IntGauge,
+    derived_files: IntGaugeVec,
     pub(crate) scrub_passes: IntCounter,
     pub(crate) scrub_deadline: IntGauge,
     pub(crate) hash_mismatch: IntGauge,
@@ -76,6 +77,7 @@ impl Faults {
             actions,
             flags_lack_peers: r.gauge("varve_server_flags_lack_peers", "Whether neither --join nor --initial-cluster names another member of the cluster."),
             disk_state: r.gauge("varve_disk_state", "The WAL disk compared with the peers': 0 healthy, 1 slow, 2 stuck and shedding clients."),
+            derived_files: r.gauges("varve_derived_file_failed", "Whether the member runs without a file that it failed to write.", &["file"]),
             scrub_passes: r.counter("varve_scrub_passes_total", "Completed passes of the background scrub."),
             scrub_deadline: r.gauge("varve_scrub_deadline_timestamp_seconds", "When the next scrub pass should have ended; 0 if the scrub is off."),
             hash_mismatch: r.gauge("varve_hash_mismatch", "Whether a peer's data differed when it was last compared."),
@@ -88,6 +90,22 @@ impl Faults {
 
     pub(crate) fn count(&self, action: Action) {
         self.actions.with_label_values(&[action.label()]).inc();
+    }
+
+    /// Reports the last attempt to write a file that the member can run without. Only changes are logged.
+    pub(crate) fn set_derived_file(&self, file: &str, error: Option<impl std::fmt::Display>) {
+        let gauge = self.derived_files.with_label_values(&[file]);
+        match (&error, gauge.get()) {
+            (Some(error), 0) => tracing::warn!(
+                file,
+                %error,
+                advice = "check the data directory's free space, free inodes and file ownership",
+                "failed to update a derived file; continuing without it"
+            ),
+            (None, 1) => tracing::info!(file, "a derived file is up to date again"),
+            _ => {}
+        }
+        gauge.set(error.is_some().into());
     }
 
     pub(crate) fn set_disk_state(&self, state: DiskState) {
