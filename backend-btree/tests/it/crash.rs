@@ -64,7 +64,11 @@ fn work(fs: &SimFs, options: &BtreeOptions) -> (usize, bool, Option<BtreeEngine>
     for step in steps() {
         let done = match step {
             Step::Commit(batch) => db.commit(&batch).map(|()| acknowledged += 1),
-            Step::Reclaim => db.reclaim().map(drop),
+            Step::Reclaim => match db.reclaim() {
+                // Unless it struck a meta page or the truncation, a shortage leaves the engine usable.
+                Err(error) if error.is_shortage() => db.reclaim().map(drop),
+                reclaimed => reclaimed.map(drop),
+            },
         };
         if done.is_err() {
             return (acknowledged, false, Some(db));

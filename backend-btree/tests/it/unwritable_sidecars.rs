@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use varve_backend::{Engine, IndexAccess, Result, ScrubPosition, Stamp};
-use varve_backend_btree::BtreeEngine;
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_vfs::{CrashRule, Fault, File, FileHooks, Fs, FsHooks, Hooked, OpenOptions, SimFs};
 
 use crate::common::{KEY, revision, revisions, small_pages};
@@ -36,7 +36,11 @@ impl Sidecars {
 
     fn engine(&self, disk: &SimFs) -> Result<BtreeEngine> {
         let fs = Arc::new(Hooked::new(disk.shared(), self.clone()));
-        BtreeEngine::open_with_checksums(fs, "/db", small_pages())
+        let options = BtreeOptions {
+            sidecars: true,
+            ..small_pages()
+        };
+        BtreeEngine::open_with_checksums(fs, "/db", options)
     }
 }
 
