@@ -427,7 +427,7 @@ fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
 fn a_failed_checkpoint_is_reported_until_one_succeeds() {
     let (disk, store) = filled(Role::Store, 1);
     let attempt = || {
-        super::keeper::attempt(store.core(), &mut store.core().checkpoints.current.lock());
+        keeper::attempt(store.core(), &mut store.core().checkpoints.current.lock());
         store.index_write_error()
     };
     store.write().put(key(5), "".into(), 0).unwrap();

@@ -59,7 +59,7 @@ pub(in crate::api) async fn defragment(core: &Arc<Core>) -> Result<EncodedMessag
         });
         core.metrics().defrag_ended(began.elapsed());
         let reclaimed = reclaimed.inspect_err(|status| {
-            tracing::warn!(error = status.message(), "failed to defragment")
+            tracing::warn!(error = status.message(), "failed to defragment");
         })?;
         tracing::info!(
             bytes_before = reclaimed.bytes_before,
