@@ -1,6 +1,6 @@
 //! Values that are one of a few words.
 
-use varve_state::EngineKind;
+use varve_machine::EngineKind;
 use varve_syntax::parse_bool;
 
 use crate::error::ConfigError;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use varve_client::Secret;
-use varve_state::CompatVersion;
+use varve_machine::CompatVersion;
 use varve_syntax::Url;
 
 use crate::choices::{ConsoleMode, ProxyMode, cluster_is_new, parse_fallback, skips_v2_check};

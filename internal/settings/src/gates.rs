@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use varve_state::CompatVersion;
+use varve_machine::CompatVersion;
 use varve_syntax::parse_bool;
 
 /// One switch.

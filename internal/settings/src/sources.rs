@@ -1,6 +1,6 @@
 //! Combines the command line with the variables or the configuration file.
 
-use varve_state::CompatVersion;
+use varve_machine::CompatVersion;
 
 use crate::argv::{self, End};
 use crate::environment::Environment;

@@ -10,13 +10,13 @@ use bytes::Bytes;
 use varve_backend::{Batch, Engine, Snapshot, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, Sidecar};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_mvcc::{Store, schema};
 use varve_vfs::{DynFs, parent_dir};
 
 use crate::directory::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, checksums_of, unusable};
 use crate::directory::refusal::{Engines, Evidence, ForeignStore, decide};
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 pub use custom::CustomEngine;
 use generations::Generations;
 
@@ -120,7 +120,7 @@ impl Database {
     pub fn path(&self) -> PathBuf {
         match self.kind {
             EngineKind::Btree => self.dir.join(DB),
-            EngineKind::Lsm | EngineKind::Custom => self.stores().dir,
+            _ => self.stores().dir,
         }
     }
 
@@ -137,7 +137,7 @@ impl Database {
         Ok(match self.kind {
             EngineKind::Btree => Some(Sidecar::Index.of(&self.path())),
             EngineKind::Lsm => self.current_path()?.as_deref().map(LsmEngine::index_file),
-            EngineKind::Custom => None,
+            _ => None,
         })
     }
 
@@ -150,7 +150,7 @@ impl Database {
                 Self::find(&self.fs, &self.dir, Some(self.kind), self.options.clone())?;
                 Ok(Arc::new(engine))
             }
-            EngineKind::Lsm | EngineKind::Custom => self.stores().open(),
+            _ => self.stores().open(),
         }
     }
 
@@ -253,6 +253,20 @@ impl Database {
 
     fn stores(&self) -> Generations {
         stores(&self.fs, &self.dir, &self.options)
+    }
+}
+
+impl varve_machine::apply::DatabaseFiles for Database {
+    fn kind(&self) -> EngineKind {
+        self.kind
+    }
+
+    fn receive(&self, image: &Path) -> Result<Arc<dyn Engine>, StartError> {
+        self.receive(image)
+    }
+
+    fn discard_replaced(&self) {
+        self.discard_replaced();
     }
 }
 

@@ -1,12 +1,11 @@
 //! The file `member/log-check`, which records whether the log may have forked under etcd or Varve 0.2, and how it began.
 use serde::{Deserialize, Serialize};
-use varve_proto::raftpb::ConfState;
+use varve_machine::StartError;
 use varve_raftnode::Bootstrapped;
 use varve_vfs::DynFs;
 
 use crate::directory::layout::DataDir;
 use crate::directory::side_file::SideFile;
-use crate::error::StartError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -70,12 +69,4 @@ impl LogCheck {
     pub fn is_confirmed(self) -> bool {
         matches!(self, Self::Confirmed | Self::ConfirmedTo(_))
     }
-}
-
-/// Whether a quorum of `wrong` and a quorum of `right` can have no voter in common.
-pub(crate) fn allows_fork(wrong: &ConfState, right: &ConfState) -> bool {
-    let (wrong, right) = (&wrong.voters, &right.voters);
-    let outside = wrong.iter().filter(|id| !right.contains(id)).count();
-    let shared = (wrong.len() / 2 + 1).saturating_sub(outside);
-    !wrong.is_empty() && right.len().saturating_sub(shared) > right.len() / 2
 }

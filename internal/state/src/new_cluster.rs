@@ -17,6 +17,7 @@ use rustix::io::Errno;
 use varve_archive::Position;
 use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_machine::StartError;
 use varve_mvcc::{Revision, RowKey, schema};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, to_json};
@@ -27,7 +28,6 @@ use varve_wal::outline::FIRST_TERM;
 
 use crate::database::Database;
 use crate::directory::layout::{DB, MEMBER, SNAP, STAGED, WAL, unusable};
-use crate::error::StartError;
 use crate::initial_cluster::InitialCluster;
 
 const DIR_MODE: u32 = 0o700;

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use varve_backend::{BackendOptions, copy};
+use varve_machine::StartError;
+use varve_machine::apply::v2_store::has_user_data;
 use varve_mvcc::hash_snapshot;
 use varve_proto::walpb;
 use varve_raftnode::membership::{Member, to_json};
@@ -18,10 +20,8 @@ use varve_wal::Wal;
 use self::replay::replay;
 use self::report::{Promoted, Recency};
 use self::source::Source;
-use crate::apply::v2_store::has_user_data;
 use crate::database::Database;
 use crate::directory::layout::{DataDir, PROMOTION_RECEIPT, SNAP, STAGED, unusable};
-use crate::error::StartError;
 use crate::initial_cluster::InitialCluster;
 use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
 

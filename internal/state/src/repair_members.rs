@@ -2,19 +2,19 @@
 use std::time::Duration;
 
 use varve_backend::Batch;
+use varve_machine::StartError;
+use varve_machine::apply::conf_change::{allows_fork, conf_state};
+use varve_machine::apply::stored_cluster::Rows;
 use varve_raftnode::membership::Cluster;
 use varve_snap::Snapshotter;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
-use crate::apply::conf_change::conf_state;
-use crate::apply::stored_cluster::Rows;
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::directory::evidence::applied_term;
 use crate::directory::layout::{DataDir, unusable};
 use crate::directory::read_only::ReadOnlyFs;
-use crate::error::StartError;
-use crate::log_check::{LogCheck, allows_fork};
+use crate::log_check::LogCheck;
 use crate::stored_log::{is_conf_change, membership_records, open_wal, v2_store};
 
 /// A record of the membership.

@@ -1,5 +1,9 @@
 //! Opens a member's WAL at the point that its database allows, and reads the membership from it.
 use varve_backend::Engine;
+use varve_machine::StartError;
+use varve_machine::apply::conf_change::{has_listed, promoted};
+use varve_machine::apply::reconcile::Records;
+use varve_machine::apply::stored_cluster::Rows;
 use varve_mvcc::schema;
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_raftnode::Bootstrapped;
@@ -7,13 +11,9 @@ use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
-use crate::apply::conf_change::{has_listed, promoted};
-use crate::apply::reconcile::Records;
-use crate::apply::stored_cluster::Rows;
 use crate::database::{Database, consistent_index};
 use crate::directory::evidence::{Depth, LogScan};
 use crate::directory::layout::DataDir;
-use crate::error::StartError;
 use crate::log_check::LogCheck;
 
 /// Opens the WAL. From storage version 3.6 on, the database holds the entire state, so `.snap` files are optional;

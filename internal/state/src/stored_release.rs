@@ -1,15 +1,15 @@
 //! The etcd release that a member's files are at, and the releases that can run on them. A start, `varve preflight`,
 //! `varveutl verify` and `varveutl repair` share these rules.
 use varve_backend::{Bucket, Engine};
+use varve_machine::CompatVersion;
+use varve_machine::StartError;
+use varve_machine::apply::compat::{self, Minor, check_cluster_version, minor};
+use varve_machine::apply::highest_version_after;
 use varve_mvcc::schema;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, stored_version};
 
-use crate::apply::compat::{self, Minor, check_cluster_version, minor};
-use crate::apply::highest_version_after;
-use crate::compat_version::CompatVersion;
 use crate::database::consistent_index;
-use crate::error::StartError;
 use crate::stored_log::v2_store;
 
 /// The cluster version until all members have reported theirs.

@@ -197,7 +197,7 @@ pub(crate) fn assemble(
         }),
         verdicts,
         durable_index,
-        database,
+        database: Box::new(database),
         seeded,
     };
     let local = LocalOptions {

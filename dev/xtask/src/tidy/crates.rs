@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 33] = [
+const EDGES: [(&str, Option<&[&str]>); 34] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -43,12 +43,28 @@ const EDGES: [(&str, Option<&[&str]>); 33] = [
     ("rpc", Some(&["proto", "tls", "wire"])),
     ("syntax", Some(&[])),
     (
+        "machine",
+        Some(&[
+            "archive",
+            "backend",
+            "backend-lsm",
+            "mvcc",
+            "proto",
+            "raftnode",
+            "syntax",
+            "tls",
+            "v2store",
+            "wal",
+        ]),
+    ),
+    (
         "state",
         Some(&[
             "archive",
             "backend",
             "backend-btree",
             "backend-lsm",
+            "machine",
             "mvcc",
             "proto",
             "raftnode",
@@ -60,7 +76,7 @@ const EDGES: [(&str, Option<&[&str]>); 33] = [
             "wal",
         ]),
     ),
-    ("settings", Some(&["client", "state", "syntax"])),
+    ("settings", Some(&["client", "machine", "syntax"])),
     ("telemetry", Some(&["client", "proto", "rpc", "vfs"])),
     (
         "proxy",
@@ -107,7 +123,7 @@ const ASYNC: [&str; 15] = [
     "drill",
     "proxy",
     "telemetry",
-    "state",
+    "machine",
     "rpc",
     "server",
     "tools",

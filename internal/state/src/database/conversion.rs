@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_mvcc::hash_snapshot;
 
 use super::leftovers::unusable;
 use super::{Database, copy_with_stamp, exists};
 use crate::directory::layout::{CONVERTED_DB, DB, REPLACED_LSM, checksums_of};
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 #[cfg(test)]
 mod tests;
@@ -64,8 +64,8 @@ impl Database {
             copy_with_stamp(&*old.snapshot()?, new, to, &mut copied)
         };
         let written = match to {
-            EngineKind::Lsm | EngineKind::Custom => self.stores().write_new(fill),
             EngineKind::Btree => self.open_new_file().and_then(|new| fill(&new)),
+            _ => self.stores().write_new(fill),
         };
         let compared = written.and_then(|()| {
             observe(ConversionStep::Comparing);
@@ -98,17 +98,17 @@ impl Database {
             }
         };
         match to {
-            EngineKind::Lsm | EngineKind::Custom => {
+            EngineKind::Btree => {
+                self.install_file()?;
+                drop(old);
+                self.remove_names(&[REPLACED_LSM])?;
+            }
+            _ => {
                 let _locked = self.stores().install_new()?;
                 // Unlink the file while it is still locked: it is known to equal the copy only until then.
                 self.remove_names(&[DB])?;
                 drop(old);
                 self.remove_sidecars()?;
-            }
-            EngineKind::Btree => {
-                self.install_file()?;
-                drop(old);
-                self.remove_names(&[REPLACED_LSM])?;
             }
         }
         Ok(outcome)
@@ -130,15 +130,15 @@ impl Database {
     /// The copy, read from its files.
     fn open_new(&self, kind: EngineKind) -> Result<Arc<dyn Engine>, StartError> {
         Ok(match kind {
-            EngineKind::Lsm | EngineKind::Custom => self.stores().open_new()?,
             EngineKind::Btree => Arc::new(self.open_new_file()?),
+            _ => self.stores().open_new()?,
         })
     }
 
     fn discard_new(&self, kind: EngineKind) -> Result<(), StartError> {
         match kind {
-            EngineKind::Lsm | EngineKind::Custom => self.stores().discard_new(),
             EngineKind::Btree => self.remove_converted_files().map(drop),
+            _ => self.stores().discard_new(),
         }
     }
 

@@ -4,10 +4,10 @@ use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend::Engine;
+use varve_machine::StartError;
 use varve_vfs::DynFs;
 
 use crate::directory::layout::unusable;
-use crate::error::StartError;
 
 type Open = dyn Fn(&Path) -> varve_backend::Result<Arc<dyn Engine>> + Send + Sync;
 

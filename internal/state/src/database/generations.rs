@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 use varve_backend::Engine;
 use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_machine::StartError;
 use varve_vfs::{DynFs, parent_dir};
 
 use super::custom::CustomEngine;
-use crate::error::StartError;
 
 /// Name of a store that is being filled.
 const UNFINISHED: &str = "new";

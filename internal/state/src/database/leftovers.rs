@@ -8,14 +8,14 @@ use std::sync::Arc;
 
 use varve_backend::{Direction, Engine, ErrorKind, KeyRange};
 use varve_backend_btree::Sidecar;
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_mvcc::{hash_snapshot, schema};
 use varve_vfs::DynFs;
 
 use super::{Database, consistent_index, exists};
 use crate::directory::layout::{CONVERTED_DB, DB, REPLACED_LSM};
 use crate::directory::refusal::{Evidence, TwoDatabases, decide};
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 #[cfg(test)]
 mod tests;
@@ -91,9 +91,7 @@ impl Database {
     pub fn remove_leftovers(&self, active: &dyn Engine) -> Result<bool, StartError> {
         let mut removed = match self.kind {
             EngineKind::Btree => self.stores().remove_if_unused()?,
-            EngineKind::Lsm | EngineKind::Custom => {
-                self.remove_redundant_file(active)? | self.remove_sidecars()?
-            }
+            _ => self.remove_redundant_file(active)? | self.remove_sidecars()?,
         };
         if !is_empty(active)? {
             removed |= self.remove_names(&[REPLACED_LSM])?;

@@ -3,7 +3,6 @@
 //! Startup, `varve preflight`, `varveutl verify` and `varveutl repair` all act on one [`Examination`].
 mod examination;
 mod files;
-pub(crate) mod fingerprint;
 mod journal;
 mod local;
 mod pairing;
@@ -13,10 +12,10 @@ mod wal_scan;
 pub use examination::Examination;
 pub(crate) use files::snapshot_files;
 pub use files::{Files, identify};
-pub use fingerprint::Fingerprint;
 pub use journal::{Damage, Image, Journal, Owner, Repaired};
 pub use local::{Db, Finding, Local, Log, Restore};
 pub use pairing::Pairing;
 pub use stored::StoredState;
 pub(crate) use stored::{applied_term, number, salvage, strictly};
+pub use varve_machine::fingerprint::Fingerprint;
 pub use wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};

@@ -5,10 +5,10 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use varve_machine::StartError;
 use varve_vfs::{DynFs, OpenOptions};
 
 use super::refusal::{Evidence, decide};
-use crate::error::StartError;
 
 /// Permission bits of every directory.
 const DIR_MODE: u32 = 0o700;

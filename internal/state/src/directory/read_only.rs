@@ -10,10 +10,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::{fmt, io};
 
 use parking_lot::Mutex;
+use varve_machine::StartError;
 use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, RealFs};
 use varve_wal::SegmentName;
-
-use crate::error::StartError;
 
 #[derive(Debug)]
 pub struct ReadOnlyFs {

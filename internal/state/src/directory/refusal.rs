@@ -4,13 +4,13 @@
 //! A caller passes each piece of evidence to [`decide`] before the write that it could forbid. Nothing here does I/O.
 use std::path::{Path, PathBuf};
 
+use varve_machine::CompatVersion;
+use varve_machine::EngineKind;
+use varve_machine::StartError;
+use varve_machine::apply::compat::Minor;
 use varve_raftnode::membership::{Cluster, Member, MembershipError};
 
 use super::advice;
-use crate::apply::compat::Minor;
-use crate::compat_version::CompatVersion;
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 /// What a start has found, and the flags that it must fit.
 #[derive(Debug)]

@@ -7,11 +7,11 @@ use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use varve_machine::StartError;
 use varve_raftnode::membership::to_json;
 use varve_vfs::{DynFs, durable};
 
 use super::layout::DataDir;
-use crate::error::StartError;
 
 /// A file that is replaced atomically.
 #[derive(Clone, Copy, Debug)]

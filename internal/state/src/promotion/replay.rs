@@ -5,6 +5,10 @@
 use std::sync::Arc;
 
 use varve_backend::{Backend, BackendOptions, Engine};
+use varve_machine::StartError;
+use varve_machine::apply::compat::check_cluster_version;
+use varve_machine::apply::conf_change::{learner_count, promoted};
+use varve_machine::apply::downgrade::Downgrade;
 use varve_mvcc::Store;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_raftnode::membership::{Cluster, Member};
@@ -12,11 +16,7 @@ use varve_v2store::Store as V2Store;
 
 use super::report::Recency;
 use super::source::Source;
-use crate::apply::compat::check_cluster_version;
-use crate::apply::conf_change::{learner_count, promoted};
-use crate::apply::downgrade::Downgrade;
 use crate::directory::replay::offline::{apply_entries, offline_applier, open_store};
-use crate::error::StartError;
 
 pub(super) struct Replayed {
     pub(super) store: Store,

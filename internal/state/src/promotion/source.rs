@@ -3,16 +3,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use varve_backend::{Engine, ErrorKind};
+use varve_machine::StartError;
+use varve_machine::apply::reconcile::Membership;
 use varve_proto::raftpb::Entry;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
-use crate::apply::reconcile::Membership;
 use crate::database::{Database, EngineOptions};
 use crate::directory::evidence::{Files, Journal};
 use crate::directory::layout::{DataDir, unusable};
 use crate::directory::plan::{Plan, check_pages};
-use crate::error::StartError;
 
 #[derive(Debug)]
 pub(super) struct Source {

@@ -1,8 +1,7 @@
 //! Results and errors of point-in-time recovery.
 use varve_archive::{ArchiveError, Position, format_time};
+use varve_machine::StartError;
 use varve_raftnode::Fatal;
-
-use crate::error::StartError;
 
 /// The point that a replay reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -2,16 +2,18 @@
 use std::path::{Path, PathBuf};
 
 use varve_archive::{Chain, Position};
+use varve_machine::StartError;
+use varve_machine::apply::conf_change::{
+    Verdicts, conf_state, has_listed, learner_count, promoted,
+};
 use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 use super::outcome::ReplayError;
 use super::replay::{apply_chain, open};
-use crate::apply::conf_change::{Verdicts, conf_state, has_listed, learner_count, promoted};
 use crate::directory::layout::DB;
 use crate::directory::replay::offline::apply_entry;
-use crate::error::StartError;
 
 /// The input of a rebuild.
 #[derive(Debug)]

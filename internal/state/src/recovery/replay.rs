@@ -3,19 +3,19 @@ use std::path::Path;
 
 use varve_archive::{ArchiveError, Base, Chain, Checkpoint, Target};
 use varve_backend::{Backend, BackendOptions};
+use varve_machine::StartError;
+use varve_machine::apply::Applier;
+use varve_machine::apply::conf_change::learner_count;
+use varve_machine::apply::v2_store::has_user_data;
 use varve_mvcc::Store;
 use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
 use super::outcome::{Recovered, ReplayError};
-use crate::apply::Applier;
-use crate::apply::conf_change::learner_count;
-use crate::apply::v2_store::has_user_data;
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::directory::layout::DB;
 use crate::directory::replay::offline::{applier_without_log, apply_entry, open_store};
-use crate::error::StartError;
 
 /// The result of a replay, apart from the database.
 pub(super) struct Replayed {

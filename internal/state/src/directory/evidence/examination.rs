@@ -2,6 +2,8 @@
 use std::path::PathBuf;
 
 use varve_backend_btree::BtreeSalvage;
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
@@ -13,8 +15,6 @@ use super::pairing::Pairing;
 use super::stored::{StoredState, strictly};
 use super::wal_scan::{Depth, LogScan, Origin};
 use crate::database::Database;
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 /// Everything that a member's own files show.
 #[derive(Debug)]

@@ -4,6 +4,8 @@ use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_raftnode::Bootstrapped;
 use varve_snap::SnapName;
 use varve_vfs::{DynFs, FileStat, OpenOptions};
@@ -14,8 +16,6 @@ use super::wal_scan::{Depth, FIRST_TERM, LogScan, Origin};
 use crate::database::{Database, EngineOptions};
 use crate::directory::layout::{DataDir, unusable};
 use crate::directory::read_only::ReadOnlyFs;
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 /// A member's data directory, and how to open it.
 #[derive(Clone, Debug)]

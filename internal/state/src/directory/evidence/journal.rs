@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
+use varve_machine::StartError;
 use varve_proto::raftpb::Snapshot;
 use varve_vfs::{DynFs, durable};
 
@@ -10,7 +11,6 @@ use super::local::Finding;
 use super::wal_scan::LogScan;
 use crate::directory::layout::{DataDir, unusable};
 use crate::directory::side_file::{Contents, SideFile};
-use crate::error::StartError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]

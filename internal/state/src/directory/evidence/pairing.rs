@@ -1,20 +1,20 @@
 //! Whether a database and a WAL belong together.
 use varve_archive::Position;
 use varve_backend::Engine;
+use varve_machine::StartError;
+use varve_machine::apply::stored_cluster::Rows;
+use varve_machine::fingerprint::Fingerprint;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{self, Cluster};
 use varve_snap::Snapshotter;
 use varve_vfs::DynFs;
 
 use super::files::{Files, snapshot_files};
-use super::fingerprint::Fingerprint;
 use super::stored::StoredState;
 use super::wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};
-use crate::apply::stored_cluster::Rows;
 use crate::database::consistent_index;
 use crate::directory::layout::{DataDir, unusable};
 use crate::directory::side_file::{Contents, SideFile};
-use crate::error::StartError;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Pairing {

@@ -6,17 +6,17 @@ use bytes::Bytes;
 use varve_backend::{Bucket, Direction, Engine, Error, KeyRange};
 use varve_backend_btree::BtreeSalvage;
 use varve_backend_lsm::LsmSalvage;
+use varve_machine::EngineKind;
+use varve_machine::StartError;
+use varve_machine::apply::stored_cluster;
+use varve_machine::fingerprint::Fingerprint;
 use varve_mvcc::{hash_snapshot, schema};
 use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, OpenOptions};
 
-use super::fingerprint::Fingerprint;
 use super::wal_scan::FIRST_TERM;
-use crate::apply::stored_cluster;
 use crate::database::{Database, consistent_index};
 use crate::directory::read_only::ReadOnlyFs;
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 #[derive(Debug, Default)]
 pub struct StoredState {
@@ -92,7 +92,7 @@ impl StoredState {
         let stamp = match database.kind {
             EngineKind::Btree => BtreeSalvage::open_with_checksums(fs, path).map(|s| s.stamp()),
             EngineKind::Lsm => LsmSalvage::open(fs, path).map(|salvage| salvage.stamp()),
-            EngineKind::Custom => Ok(None),
+            _ => Ok(None),
         };
         self.fingerprint = stamp.ok().flatten().and_then(Fingerprint::decode);
         if let Some(Fingerprint { position, .. }) = self.fingerprint {
@@ -185,7 +185,7 @@ pub(crate) fn salvage(
             let Ok(()) = salvage.read_bucket(id, &mut visit);
             Some(true)
         }
-        EngineKind::Custom => None,
+        _ => None,
     };
     read() == Some(true) && !has_gap
 }

@@ -7,6 +7,7 @@ use std::path::Path;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use varve_archive::Position;
+use varve_machine::apply::conf_change::preview;
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
@@ -14,8 +15,6 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 pub use varve_wal::outline::FIRST_TERM;
 use varve_wal::outline::{Added, Outline};
-
-use crate::apply::conf_change::preview;
 
 /// How much of a WAL to read and keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

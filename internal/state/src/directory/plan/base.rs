@@ -2,6 +2,11 @@
 use std::sync::Arc;
 
 use varve_backend::{Backend, BackendOptions, Direction, Engine, KeyRange, MemoryEngine};
+use varve_machine::StartError;
+use varve_machine::apply::changes_v2;
+use varve_machine::apply::conf_change::{conf_state, preview};
+use varve_machine::apply::reconcile::{Membership, Records};
+use varve_machine::apply::stored_cluster::Rows;
 use varve_mvcc::schema;
 use varve_proto::raftpb::{Entry, Snapshot, SnapshotMetadata};
 use varve_raftnode::Bootstrapped;
@@ -10,14 +15,9 @@ use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::outline::{FIRST_TERM, Outline};
 
-use crate::apply::changes_v2;
-use crate::apply::conf_change::{conf_state, preview};
-use crate::apply::reconcile::{Membership, Records};
-use crate::apply::stored_cluster::Rows;
 use crate::database::Database;
 use crate::directory::layout::DataDir;
 use crate::directory::replay::offline::{apply_entries, offline_applier, open_store};
-use crate::error::StartError;
 use crate::stored_log::v2_store;
 
 /// What [`start_at_database`] found in the part of the log that it skipped.

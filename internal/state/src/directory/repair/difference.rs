@@ -8,6 +8,8 @@ use std::path::Path;
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, Engine as _, KeyRange, Snapshot};
 use varve_backend_btree::BtreeSalvage;
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_mvcc::{RowKey, schema};
 use varve_proto::leasepb::Lease;
 use varve_proto::prost::Message as _;
@@ -15,8 +17,6 @@ use varve_proto::prost::Message as _;
 use super::replicated::replicated;
 use crate::database::Database;
 use crate::directory::evidence::{StoredState, number, salvage, strictly};
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 const AUTH_REVISION: &[u8] = b"authRevision";
 

@@ -1,4 +1,7 @@
 //! `varveutl repair`: the repairs that rest on an operator's knowledge, because the files do not prove them.
+use varve_machine::EngineKind;
+use varve_machine::StartError;
+
 use super::difference::has_more;
 use super::rebuild::{Base, Failure};
 use crate::database::check_received;
@@ -8,8 +11,6 @@ use crate::directory::evidence::{
 };
 use crate::directory::plan;
 use crate::directory::read_only::ReadOnlyFs;
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 /// Where the member's data should come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,8 @@
 use std::io::ErrorKind::NotFound;
 use std::path::PathBuf;
 
+use varve_machine::EngineKind;
+use varve_machine::StartError;
 use varve_raftnode::Bootstrapped;
 use varve_vfs::durable;
 
@@ -12,8 +14,6 @@ use crate::database::{Database, check_received};
 use crate::directory::evidence::{Depth, Examination, Files, Image, Journal, Origin, Owner};
 use crate::directory::layout::{DB, unusable};
 use crate::directory::read_only::ReadOnlyFs;
-use crate::engine_kind::EngineKind;
-use crate::error::StartError;
 
 impl Files {
     pub fn save(&self, journal: &Journal) -> Result<(), StartError> {

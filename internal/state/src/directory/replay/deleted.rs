@@ -10,6 +10,9 @@ use std::ops::Range;
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use varve_backend::{Backend, Bucket, Direction, KeyRange};
+use varve_machine::StartError;
+use varve_machine::apply::entry::v3_in;
+use varve_machine::apply::{FlatTxn, Op};
 use varve_mvcc::{RangeOptions, Store};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
@@ -22,9 +25,6 @@ use super::log::Log;
 use super::outcome::{Change, Status};
 use super::request::{as_txn, deletes, revoked_lease};
 use super::scratch::Scratch;
-use crate::apply::entry::v3_in;
-use crate::apply::{FlatTxn, Op};
-use crate::error::StartError;
 
 /// The keys that may exist.
 const LIVE: Bucket = Bucket::new("live");

@@ -1,7 +1,6 @@
 //! Why a replay has no result.
+use varve_machine::StartError;
 use varve_raftnode::Fatal;
-
-use crate::error::StartError;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {

@@ -8,6 +8,11 @@
 //! A request that fails because it had already succeeded before the WAL's first entry looks like the one that
 //! succeeded. So the bounds meet only after a request that would have written again, such as an unconditional put, or the
 //! creation of a key that no longer exists. Until then, the lowest revision yields a [`Guess`].
+use varve_machine::apply::access::{Access, identity};
+use varve_machine::apply::entry::{Request, v3_in};
+use varve_machine::apply::v2::request_in;
+use varve_machine::apply::{Alarms, FlatTxn, Level, Op};
+use varve_machine::auth::{AuthStore, Identity};
 use varve_mvcc::{ReadView, Store};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
@@ -21,11 +26,6 @@ use super::outcome::{Guess, Outcome, Recorder, Status};
 use super::request::{At, as_txn, deletes, revoked_lease, strip_put_options, strip_ranges};
 use super::scratch::{Cursor, Scratch};
 use super::stored::{Stored, revision_before, rows};
-use crate::apply::access::{Access, identity};
-use crate::apply::entry::{Request, v3_in};
-use crate::apply::v2::request_in;
-use crate::apply::{Alarms, FlatTxn, Level, Op};
-use crate::auth::{AuthStore, Identity};
 
 const MAY_REPEAT: &str = "the database's history also fits if it repeats an older request";
 const ONLY_KEYS: &str = "the database's history shows only changes of keys";

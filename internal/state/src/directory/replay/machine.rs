@@ -3,6 +3,13 @@
 //! The state machine follows etcd's newest patch releases. Where an older one would have accepted a rejected request,
 //! or the base is imprecise, a step has a [`Doubt`] that only a database can resolve.
 use bytes::Bytes;
+use varve_machine::CompatVersion;
+use varve_machine::EngineKind;
+use varve_machine::apply::access::{Access, identity};
+use varve_machine::apply::entry::{Asked, Request, v3_in};
+use varve_machine::apply::txn::check_put;
+use varve_machine::apply::v2::request_in;
+use varve_machine::apply::{Applied, Applier, Level, Op, OpApplied, conf_change};
 use varve_mvcc::Store;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RangeRequest};
@@ -18,14 +25,7 @@ use super::offline::{applier_without_log, apply_entry, open_store};
 use super::outcome::{Change, Outcome, Status};
 use super::request::{At, as_txn, strip_put_options, strip_ranges};
 use super::stored::Stored;
-use crate::apply::access::{Access, identity};
-use crate::apply::entry::{Asked, Request, v3_in};
-use crate::apply::txn::check_put;
-use crate::apply::v2::request_in;
-use crate::apply::{Applied, Applier, Level, Op, OpApplied, conf_change};
-use crate::compat_version::CompatVersion;
 use crate::database::{Database, EngineOptions};
-use crate::engine_kind::EngineKind;
 
 /// The revisions that a machine without history keeps.
 const KEPT_REVISIONS: i64 = 4096;

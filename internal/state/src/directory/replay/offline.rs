@@ -4,21 +4,21 @@ use std::time::{Duration, SystemTime};
 
 use parking_lot::RwLock;
 use varve_backend::Backend;
+use varve_machine::CompatVersion;
+use varve_machine::Seeded;
+use varve_machine::StartError;
+use varve_machine::apply::conf_change::Verdicts;
+use varve_machine::apply::reconcile::Membership;
+use varve_machine::apply::stored_cluster::{self, Rows};
+use varve_machine::apply::stored_versions::Storage;
+use varve_machine::apply::{Alarms, Applier, ApplierParts, LocalOptions};
+use varve_machine::auth::AuthStore;
 use varve_mvcc::{Publish, Store, StoreOptions};
 use varve_proto::raftpb::{ConfChangeV2, ConfState, Entry};
 use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
 use varve_v2store::Store as V2Store;
 
-use crate::apply::conf_change::Verdicts;
-use crate::apply::reconcile::Membership;
-use crate::apply::stored_cluster::{self, Rows};
-use crate::apply::stored_versions::Storage;
-use crate::apply::{Alarms, Applier, ApplierParts, LocalOptions};
-use crate::auth::AuthStore;
-use crate::compat_version::CompatVersion;
 use crate::database::{Database, init_auth_revision};
-use crate::error::StartError;
-use crate::seeded::Seeded;
 
 /// The server's defaults. A replay issues no usable tokens, and any cost gives a valid password hash.
 const TOKEN_TTL: Duration = Duration::from_mins(5);
@@ -105,7 +105,7 @@ pub(crate) fn offline_applier(
         observer: Box::new(()),
         verdicts,
         durable_index,
-        database,
+        database: Box::new(database),
         seeded: Seeded::default(),
     };
     let local = LocalOptions {

@@ -1,12 +1,12 @@
 //! Evaluates the writes of a request without running them.
+use varve_machine::StartError;
+use varve_machine::apply::entry::Request;
+use varve_machine::apply::txn::{self, Reader};
+use varve_machine::apply::{ApplyError, FlatTxn, Op};
 use varve_mvcc::{Comparison, RangeOptions, RangeResult, ReadView};
 use varve_proto::etcdserverpb::DeleteRangeRequest;
 
 use super::error::Error;
-use crate::apply::entry::Request;
-use crate::apply::txn::{self, Reader};
-use crate::apply::{ApplyError, FlatTxn, Op};
-use crate::error::StartError;
 
 /// A put or a deletion as the equivalent transaction.
 pub(super) fn as_txn(request: &Request) -> Option<FlatTxn> {

@@ -2,6 +2,7 @@
 use std::path::Path;
 
 use varve_archive::{Position, Target};
+use varve_machine::StartError;
 use varve_vfs::DynFs;
 
 use super::analysis::{Inputs, gap_after};
@@ -12,7 +13,6 @@ use super::machine::{Doubt, Machine};
 use super::outcome::Recorder;
 use super::scratch::{Scratch, open_backend};
 use super::stored::{Role, Stored};
-use crate::error::StartError;
 use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
 
 #[derive(Debug)]

@@ -3,12 +3,12 @@ use std::fmt;
 
 use bytes::Bytes;
 use varve_backend::{Backend, Batch, Direction, Engine, KeyRange, Snapshot, View};
+use varve_machine::apply::compat::minor;
 use varve_mvcc::{Pair, Revision, RowKey, schema};
 use varve_raftnode::Fatal;
 
 use super::error::Error;
 use super::scratch::Scratch;
-use crate::apply::compat::minor;
 
 /// The rows of one read. A running member must not commit during it.
 const CHUNK_BYTES: usize = 1 << 20;

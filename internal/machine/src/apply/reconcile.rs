@@ -10,10 +10,9 @@ use varve_raftnode::membership::{Attributes, Cluster, Member, MembershipChange};
 use varve_v2store::Store as V2Store;
 use varve_wal::outline::FIRST_TERM;
 
-use super::conf_change::{self, conf_state, describe, has_listed};
+use super::conf_change::{self, allows_fork, conf_state, describe, has_listed};
 use super::stored_cluster::{RowChange, Rows};
 use crate::error::StartError;
-use crate::log_check::allows_fork;
 
 const ADVICE: &str = "check that the WAL and the database belong together. Then run `varveutl repair-members --data-dir \
     DATA_DIR`, which shows both lists, and repeat it with --keep for the one that has the cluster's real members";
@@ -42,7 +41,7 @@ pub struct Membership {
 pub struct Records {
     pub rows: Rows,
     /// The snapshot's configuration after the conf changes up to the database's index.
-    pub(crate) logged: Cluster,
+    pub logged: Cluster,
     replayed: Replayed,
     /// The result of all conf changes since the cluster was created or restored, if the WAL still has them.
     proven: Option<Cluster>,
@@ -136,7 +135,7 @@ impl Records {
     }
 
     /// Takes all committed conf changes from index 1 on. The database contains those up to `applied`.
-    pub(crate) fn add_whole_log(&mut self, entries: &[Entry], applied: u64) {
+    pub fn add_whole_log(&mut self, entries: &[Entry], applied: u64) {
         let rows = &self.rows;
         let is_listed = |id| {
             has_listed(&rows.cluster, id) || !rows.is_authoritative && has_listed(&self.logged, id)
@@ -165,7 +164,7 @@ impl Records {
     }
 
     /// Whether the database lists none of the log's voters, like the database of another cluster.
-    pub(crate) fn are_unrelated(&self) -> bool {
+    pub fn are_unrelated(&self) -> bool {
         let mut voters = self.logged.voters().peekable();
         self.rows.is_authoritative
             && voters.peek().is_some()
@@ -239,7 +238,7 @@ impl Records {
     }
 
     /// Takes the conf changes after the database's index. etcd 3.4 commits their rows without that index.
-    pub(crate) fn add_later_changes(&mut self, entries: &[Entry]) {
+    pub fn add_later_changes(&mut self, entries: &[Entry]) {
         self.changed_later = conf_change::changes(entries)
             .map(|(_, change)| change.node_id)
             .collect();
@@ -273,7 +272,7 @@ impl Records {
     }
 
     /// The member list with the configuration `chosen`.
-    pub(crate) fn members(&self, chosen: &ConfState) -> Cluster {
+    pub fn members(&self, chosen: &ConfState) -> Cluster {
         let mut sources = vec![&self.logged, &self.rows.cluster];
         if self.rows.is_authoritative {
             sources.reverse();
@@ -335,7 +334,7 @@ impl Records {
 
 impl Membership {
     /// The membership of a state that has no Raft snapshot and no entries to replay.
-    pub(crate) fn without_log(rows: Rows, v2: &V2Store) -> Result<Self, serde_json::Error> {
+    pub fn without_log(rows: Rows, v2: &V2Store) -> Result<Self, serde_json::Error> {
         let cluster = if rows.is_authoritative {
             rows.cluster
         } else {
@@ -346,7 +345,7 @@ impl Membership {
     }
 
     /// A membership that only serves to replay the entries of `records` into the v2 store.
-    pub(crate) fn for_v2_replay(records: Records) -> Self {
+    pub fn for_v2_replay(records: Records) -> Self {
         Self {
             replayed: records.replayed.effects,
             ..Self::uncorrected(records.logged, true)

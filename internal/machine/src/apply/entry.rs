@@ -89,15 +89,15 @@ const fn messages(messages: &'static [(u32, &'static Shape)]) -> Shape {
 
 /// A request of the v3 log.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub struct Asked {
     /// Who asked, and who waits.
-    pub(crate) header: RequestHeader,
-    pub(crate) request: Request,
+    pub header: RequestHeader,
+    pub request: Request,
 }
 
 /// What is asked for. What most entries hold is told apart: the message for all requests takes kilobytes.
 #[derive(Clone, Debug)]
-pub(crate) enum Request {
+pub enum Request {
     Put(PutRequest),
     Txn(FlatTxn),
     /// Neither a put nor a transaction; the header was taken out.
@@ -113,7 +113,7 @@ pub(super) fn v3(data: &Bytes) -> Result<Asked, Unreadable> {
 }
 
 /// The v3 request that the state machine would run for `entry`, if any.
-pub(crate) fn v3_in(entry: &Entry) -> Option<Asked> {
+pub fn v3_in(entry: &Entry) -> Option<Asked> {
     let data = normal_data(entry)?;
     let lenient = || header(data).and_then(|_| v3_with(data, Mistyped::Skip).ok());
     let asked = v3(data).ok().or_else(lenient)?;

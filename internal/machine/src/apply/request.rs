@@ -81,7 +81,7 @@ impl RequestKind {
     }
 
     /// Whether the request changes the auth store, which only an administrator may do.
-    pub(crate) const fn changes_auth(self) -> bool {
+    pub const fn changes_auth(self) -> bool {
         matches!(
             self,
             Self::AuthEnable

@@ -31,7 +31,7 @@ impl<F: Fn(u64, u64, &Cluster) -> bool + Send> Verdicts for F {
     }
 }
 
-pub(crate) fn decode(entry: &Entry) -> Result<ConfChange, DecodeError> {
+pub fn decode(entry: &Entry) -> Result<ConfChange, DecodeError> {
     ConfChange::decode(entry.data.clone().unwrap_or_default())
 }
 
@@ -87,7 +87,7 @@ pub fn with_limit(mut change: ConfChange, limit: usize) -> ConfChange {
     change
 }
 
-pub(crate) fn limit(change: &ConfChange) -> Option<u64> {
+pub fn limit(change: &ConfChange) -> Option<u64> {
     context::<serde_json::Value>(change)?
         .get(LIMIT_FIELD)?
         .as_u64()
@@ -185,4 +185,12 @@ pub fn describe(state: &ConfState) -> String {
         "voters {:x?} and learners {:x?}",
         state.voters, state.learners
     )
+}
+
+/// Whether a quorum of `wrong` and a quorum of `right` can have no voter in common.
+pub fn allows_fork(wrong: &ConfState, right: &ConfState) -> bool {
+    let (wrong, right) = (&wrong.voters, &right.voters);
+    let outside = wrong.iter().filter(|id| !right.contains(id)).count();
+    let shared = (wrong.len() / 2 + 1).saturating_sub(outside);
+    !wrong.is_empty() && right.len().saturating_sub(shared) > right.len() / 2
 }

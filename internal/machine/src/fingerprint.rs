@@ -40,7 +40,7 @@ impl Fingerprint {
         Ok(is_current.then_some(found))
     }
 
-    pub(super) fn decode(stamp: Stamp) -> Option<Self> {
+    pub fn decode(stamp: Stamp) -> Option<Self> {
         let (stamp, _) = stamp.split_trailer();
         let (&[head, cluster_id, index, term, hash], []) = stamp.as_bytes().as_chunks() else {
             return None;

@@ -14,6 +14,7 @@ use super::alarm::Alarms;
 use super::batches::Batches;
 use super::compat;
 use super::conf_change::Verdicts;
+use super::files::DatabaseFiles;
 use super::observer::ApplyObserver;
 use super::reconcile::Membership;
 use super::request::is_put;
@@ -23,8 +24,7 @@ use super::v2_store::{V2View, WallClock};
 use super::waiters::Waiters;
 use crate::auth::AuthStore;
 use crate::compat_version::CompatVersion;
-use crate::database::Database;
-use crate::directory::evidence::fingerprint::{Fingerprint, Trail};
+use crate::fingerprint::{Fingerprint, Trail};
 use crate::seeded::Seeded;
 
 /// The stored state that an applier continues, and its connections to the rest of the member.
@@ -44,7 +44,7 @@ pub struct ApplierParts {
     pub verdicts: Box<dyn Verdicts>,
     /// Raft index that the backend contained at start, or when it was replaced.
     pub durable_index: u64,
-    pub database: Database,
+    pub database: Box<dyn DatabaseFiles>,
     pub seeded: Seeded,
 }
 
@@ -66,11 +66,11 @@ pub struct LocalOptions {
 #[expect(missing_debug_implementations, reason = "contains closures")]
 pub struct Applier {
     pub parts: ApplierParts,
-    pub(crate) local: LocalOptions,
+    pub local: LocalOptions,
     /// The effects of the conf changes that remain to be replayed into the v2 store, by index.
     pub(super) replayed_changes: BTreeMap<u64, MembershipChange>,
     /// Whether the member list was loaded from the rows. If not, the replay completes its names and version.
-    pub(crate) rows_are_authoritative: bool,
+    pub rows_are_authoritative: bool,
     /// Changes that make the learners of a received Raft configuration equal to the member list's.
     pub(super) learner_corrections: Vec<ConfChangeSingle>,
     /// The last applied entry.

@@ -129,7 +129,7 @@ fn version_in(entry: &Entry) -> Option<Minor> {
 }
 
 /// The v2 request that `entry` holds, if any.
-pub(crate) fn request_in(entry: &Entry) -> Option<Request> {
+pub fn request_in(entry: &Entry) -> Option<Request> {
     let data = normal_data(entry)?;
     match entry::v3(data).map(|asked| asked.request) {
         Ok(entry::Request::Other(request)) if request.v2.is_some() => entry::v2_inside(data).ok(),

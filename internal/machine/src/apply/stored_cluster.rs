@@ -76,7 +76,7 @@ impl Rows {
     }
 
     /// The changes that make the rows equal to `cluster`.
-    pub(crate) fn changes_to(&self, cluster: &Cluster) -> Vec<RowChange> {
+    pub fn changes_to(&self, cluster: &Cluster) -> Vec<RowChange> {
         let old = &self.cluster;
         let mut changes = Vec::new();
         for id in old.members().map(|member| member.id).chain(old.removed()) {

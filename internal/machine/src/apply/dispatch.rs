@@ -66,7 +66,7 @@ impl Applier {
     }
 
     /// The release whose rules apply where etcd's releases differ. `None` until the cluster version is decided.
-    pub(crate) fn cluster_release(&self) -> Option<CompatVersion> {
+    pub fn cluster_release(&self) -> Option<CompatVersion> {
         self.parts
             .cluster
             .read()
@@ -75,7 +75,7 @@ impl Applier {
     }
 
     /// Applies `asked` in place of the entry's request. Only for offline replays: the entry gets no fingerprint.
-    pub(crate) fn apply_request(&mut self, entry: &Entry, asked: Asked) -> Result<(), Fatal> {
+    pub fn apply_request(&mut self, entry: &Entry, asked: Asked) -> Result<(), Fatal> {
         self.internal(entry, asked)?;
         self.applied = self.applied.max(entry.index);
         Ok(())
@@ -300,7 +300,7 @@ impl Applier {
             return true;
         };
         let sizes = self.parts.store.backend().sizes();
-        let counted = quota::counted_bytes(self.parts.database.kind, sizes);
+        let counted = quota::counted_bytes(self.parts.database.kind(), sizes);
         counted.saturating_add(cost) < limit
     }
 }

@@ -24,7 +24,7 @@ pub(crate) use flat::tests::nested_puts;
 pub use flat::{FlatTxn, Level, Op};
 
 /// What both a snapshot and a write transaction can read.
-pub(crate) trait Reader {
+pub trait Reader {
     fn range(&self, options: &RangeOptions) -> varve_mvcc::Result<RangeResult>;
     /// `None` if the key index cannot decide it.
     fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> Option<bool>;
@@ -109,10 +109,7 @@ pub fn eval_read_only(request: &FlatTxn, view: &ReadView) -> Result<TxnApplied, 
 }
 
 /// The result of the comparisons of each transaction that would run, and the operations, both in order.
-pub(crate) fn chosen(
-    reader: &impl Reader,
-    request: &FlatTxn,
-) -> Result<(Vec<bool>, Vec<Op>), ApplyError> {
+pub fn chosen(reader: &impl Reader, request: &FlatTxn) -> Result<(Vec<bool>, Vec<Op>), ApplyError> {
     let path = Path::choose(reader, request)?;
     let operations: Vec<_> = path.steps().cloned().collect();
     let nested = operations.iter().filter_map(|op| match op {
@@ -296,7 +293,7 @@ fn check_range(reader: &impl Reader, range: &RangeRequest) -> Result<(), ApplyEr
     }
 }
 
-pub(crate) fn check_put(
+pub fn check_put(
     reader: &impl Reader,
     put: &PutRequest,
     lessor: &Lessor,

@@ -96,7 +96,7 @@ impl FlatTxn {
     }
 
     /// A transaction that always runs `op`, which is not a nested one.
-    pub(crate) fn of(op: Op) -> Self {
+    pub fn of(op: Op) -> Self {
         let level = Level {
             success: vec![op],
             ..Level::default()
@@ -107,12 +107,12 @@ impl FlatTxn {
     }
 
     /// All transactions but the outermost.
-    pub(crate) fn nested_mut(&mut self) -> &mut [Level] {
+    pub fn nested_mut(&mut self) -> &mut [Level] {
         &mut self.levels[1..]
     }
 
     /// In the order of [`all_operations`](Self::all_operations).
-    pub(crate) fn all_operations_mut(&mut self) -> impl Iterator<Item = &mut Op> {
+    pub fn all_operations_mut(&mut self) -> impl Iterator<Item = &mut Op> {
         let levels = self.levels.iter_mut();
         levels.flat_map(|level| level.success.iter_mut().chain(&mut level.failure))
     }
