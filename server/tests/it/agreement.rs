@@ -9,7 +9,7 @@ use fastrand::Rng;
 use varve_proto::mvccpb::KeyValue;
 use varve_testkit::{HttpRequest, program, wait_for};
 use varve_vfs::RealFs;
-use varve_wal::{Record, Wal};
+use varve_wal::{Record, SegmentSalvage, Wal};
 
 use crate::client::{Client, block_on};
 use crate::harness::{CLIENT_PORT, Member, Server, require_varve, scratch};
@@ -201,7 +201,15 @@ fn agreed_data(member: &Member, has_lost_entries: bool) -> Option<Data> {
         .arg(&member.data_dir)
         .arg("--data-dir")
         .arg(&promoted.data_dir));
-    let wal = || fs::read(member.data_dir.join(SEGMENT)).unwrap();
+    // Even a rejected start truncates a torn record, so this lists the intact ones, wherever they are.
+    let wal = || {
+        let items = SegmentSalvage::open(&RealFs::shared(), &member.data_dir.join(SEGMENT));
+        items
+            .unwrap()
+            .flatten()
+            .map(|it| it.crc)
+            .collect::<Vec<_>>()
+    };
     let wal_before = wal();
     let served = member.try_start().map(data);
 
@@ -223,7 +231,7 @@ fn agreed_data(member: &Member, has_lost_entries: bool) -> Option<Data> {
         );
     }
     let Ok(served) = served else {
-        assert!(wal() == wal_before, "a rejected start changed the WAL");
+        assert!(wal() == wal_before, "a rejected start changed the records");
         return None;
     };
     assert_eq!(served, data(promoted.start()));

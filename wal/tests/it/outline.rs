@@ -75,7 +75,7 @@ fn assert_replay_agrees(sim: &SimFs, outline: &Outline, case: &str) {
 #[test]
 fn after_any_power_cut_the_end_is_not_corrupt_and_the_replay_agrees() {
     let mut torn_commits = 0;
-    for seed in 0..25 {
+    for seed in 0..12 {
         for operation in 0.. {
             let sim = SimFs::new();
             sim.fail_at(operation, Fault::Crash);

@@ -96,7 +96,7 @@ impl SideFile {
                 self.fail(dir, "read", &error.into())?;
             }
             Ok(Err(error)) => {
-                tracing::warn!(%error, path = %path.display(), "ignoring a corrupt side file")
+                tracing::warn!(%error, path = %path.display(), "ignoring a corrupt side file");
             }
         }
         Ok(Contents::Lost)
