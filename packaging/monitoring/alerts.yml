@@ -119,6 +119,13 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} has different data"
           action: "Run varvectl doctor, and replace the member that it names."
+      - alert: VarveDerivedFileFailed
+        expr: varve_derived_file_failed > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its {{ $labels.file }} file"
+          action: "Check the free space, free inodes and file owners in the data directory."
       - alert: VarveLearnerNotCompared
         expr: time() - max without(peer) (varve_hash_matched_timestamp_seconds) > 6 * 3600 and etcd_server_is_learner == 1
         for: 15m
