@@ -27,7 +27,7 @@ use varve_wal::WalOptions;
 use varve_wal::outline::FIRST_TERM;
 
 use crate::database::Database;
-use crate::directory::layout::{DB, MEMBER, SNAP, STAGED, WAL, unusable};
+use crate::directory::layout::{DB, DataDir, MEMBER, SNAP, STAGED, WAL, unusable};
 use crate::initial_cluster::InitialCluster;
 
 const DIR_MODE: u32 = 0o700;
@@ -68,6 +68,14 @@ impl MemberPlace {
         Self { data_dir, wal_dir }
     }
 
+    /// An empty member that refuses to start leaves the record of its peers, and may advise a restore.
+    fn has_only_journal(&self, fs: &DynFs) -> bool {
+        let dir = DataDir::new(&self.data_dir, None);
+        let names = fs.read_dir(&dir.member());
+        names.is_ok_and(|names| names.len() == 1)
+            && fs.exists(&dir.repair_journal()).unwrap_or(false)
+    }
+
     /// Refuses directories that hold something.
     ///
     /// # Errors
@@ -76,7 +84,8 @@ impl MemberPlace {
         let exists = |path| fs.exists(path).map_err(unusable(path));
         if exists(&self.data_dir)? {
             let names = fs.read_dir(&self.data_dir);
-            if names.is_ok_and(|names| names.iter().any(|name| name != STAGED)) {
+            let is_leftover = |name| name == STAGED || name == MEMBER && self.has_only_journal(fs);
+            if names.is_ok_and(|names| !names.into_iter().all(is_leftover)) {
                 let dir = self.data_dir.display();
                 let what = format!("data-dir \"{dir}\" not empty or could not be read");
                 return Err(StartError::Other(what));
@@ -175,6 +184,9 @@ pub(super) fn create_with<T, E: From<StartError>>(
         adopt(fs, &database, &initial, changes)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
         write_log(fs, &staged_wal, &snap, initial)?;
+        if place.has_only_journal(fs) {
+            fs.remove_dir_all(&member).map_err(unusable(&member))?;
+        }
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
         if let Some(wal) = &place.wal_dir {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;

@@ -116,10 +116,6 @@ impl ForkCheck {
         self.restores.screen(|screen| screen.accepts_removal(id))
     }
 
-    pub(crate) fn is_forced(&self) -> bool {
-        self.restores.is_forced
-    }
-
     fn passes_gate(&self, message: &Message) -> bool {
         self.is_done.load(Ordering::Relaxed) || self.gate.lock().admits(message)
     }
@@ -136,6 +132,7 @@ impl ForkCheck {
         tokio::select! {
             biased;
             error = self.restores.run(core, &deliver) => error,
+            error = self.restores.other_leader(core) => error,
             error = self.confirm(core) => error,
         }
     }

@@ -15,7 +15,8 @@ use crate::peers::cluster_api::{CallError, ClusterApi as _, Grpc};
 const ATTEMPTS: u32 = 10;
 
 const ADVICE: &str = "if this member was removed on purpose, stop it for good. Otherwise, two clusters may be serving \
-    different data: correct --join, or if this member is left over from an earlier cluster, stop it, move its data \
+    different data. If the member at that URL has lost its data, stop that one. If not, correct --join, or if \
+    this member is left over from an earlier cluster, stop it, move its data \
     directory and WAL aside, and start it again";
 
 pub(crate) async fn run(core: Arc<Core>) {

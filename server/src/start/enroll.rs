@@ -151,6 +151,9 @@ impl Enrollment {
             }
             Step::Start { id, promotes } => {
                 network.block_on(check_peers(config, &network.client, &roster.cluster, id))?;
+                if let Some(url) = roster.urls.first() {
+                    network.block_on(roster.check_quota(config, api, url))?;
+                }
                 record.promotes = promotes;
                 id
             }

@@ -64,7 +64,6 @@ impl MemberHost {
                 .map(|it| it.id)
                 .eq([self.local_id])
             && self.node.status().leader == self.local_id
-            && !self.fork_check.is_forced()
             && !RecoveryBug::OtherLeaderIgnored.is_enabled()
     }
 }

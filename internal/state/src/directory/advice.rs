@@ -186,7 +186,8 @@ pub const EMPTY_FOUNDER: &str = concat!(
     "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
     replace!(),
     " and all members in --initial-cluster. If a quorum is lost for good, start the most recent intact member with \
-     --force-new-cluster. To create a new, empty cluster instead, use a new --initial-cluster-token"
+     --force-new-cluster, or promote a standby. If no member is intact, restore a backup (varveutl snapshot restore). To create a \
+     new, empty cluster instead, use a new --initial-cluster-token"
 );
 pub const RESTORED_FOUNDER: &str = concat!(
     "no data has been changed. To keep the running cluster's data, ",

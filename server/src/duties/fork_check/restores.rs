@@ -33,6 +33,8 @@ use crate::seeded::RecoveryBug;
 const PATIENCE: u32 = 5;
 /// The heartbeat intervals after which a waiting peer is asked again. Other members then stop holding it.
 const OVERDUE: u32 = 2;
+/// A leader without a quorum steps down within two election timeouts, which can overlap three of this member's.
+const STEP_DOWN: u32 = 3;
 const MIN_TIMEOUT: Duration = Duration::from_secs(1);
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(3);
 /// The pause between two requests doubles up to this, while the member has a leader and does not ignore the peer.
@@ -63,7 +65,7 @@ pub(super) struct RestoreCheck {
     at_start: (Lineage, bool),
     /// Whether the WAL has the whole history so far, but no committed request.
     awaits_request: bool,
-    pub(super) is_forced: bool,
+    is_forced: bool,
 }
 
 impl RestoreCheck {
@@ -149,7 +151,7 @@ impl RestoreCheck {
     fn refusal(&self, core: &Core) -> Option<StartError> {
         if let Some(id) = self.screen(|screen| screen.removed_by) {
             let reason = format!(
-                "the member has been permanently removed from the cluster of {id:x}, which has a quorum and another history"
+                "the member has been permanently removed from the cluster of {id:x}, which has another history"
             );
             return Some(StartError::unrecovered(None, reason, advice::REMOVED));
         }
@@ -267,15 +269,43 @@ impl RestoreCheck {
         }
     }
 
-    /// etcd stops at any report of its removal. Ignoring one is safe only while the other history cannot serve.
+    /// etcd stops at any report of its removal. Ignoring one is safe only if it comes from a leftover that cannot serve.
     async fn check_removal(&self, core: &Core, peer: &Member) {
-        if self.screen(|screen| screen.removals.remove(&peer.id))
-            && exchange(core, peer, true)
-                .await
-                .is_ok_and(|it| it.theirs.is_current)
+        if !self.screen(|screen| screen.removals.contains(&peer.id)) {
+            return;
+        }
+        // A later restore that was forced shares no other member with this history, and may lack a quorum only while it grows.
+        let is_shared = |id: &u64| *id != peer.id && core.cluster().read().member(*id).is_some();
+        let can_serve = |Exchange { theirs, .. }| {
+            theirs.is_current || theirs.lineage.is_restored && !theirs.started.iter().any(is_shared)
+        };
+        // The first request does not wait for a quorum.
+        if exchange(core, peer, false).await.is_ok_and(can_serve)
+            || exchange(core, peer, true).await.is_ok_and(can_serve)
         {
             self.screen(|screen| screen.removed_by = Some(peer.id));
             self.news.send_replace(());
+        }
+    }
+
+    /// Completes when another history has kept a leader for so long that it must have a quorum. etcd stops at that
+    /// leader's first heartbeat, and dropping them all would leave two clusters serving.
+    pub(super) async fn other_leader(&self, core: &Core) -> StartError {
+        let mut timeouts = 0;
+        loop {
+            sleep(core.config().election_timeout).await;
+            match self.screen(|screen| screen.other_leader.take()) {
+                Some(id)
+                    if timeouts >= STEP_DOWN && !RecoveryBug::OtherLeaderIgnored.is_enabled() =>
+                {
+                    let reason = format!(
+                        "another leader of its cluster ({id:x}) addresses this member, and has another history"
+                    );
+                    return StartError::unrecovered(None, reason, ADVICE);
+                }
+                Some(_) => timeouts += 1,
+                None => timeouts = 0,
+            }
         }
     }
 

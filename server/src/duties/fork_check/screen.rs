@@ -7,6 +7,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
 
 use super::lineage::Relation;
+use crate::peers::callers::is_from_leader;
 use crate::seeded::RecoveryBug;
 
 /// Raft repeats the messages that exceed these limits.
@@ -27,10 +28,12 @@ pub(super) struct Screen {
     relations: BTreeMap<u64, Relation>,
     /// The undecided peers that have sent something, and whether they have since the last [`retry`](Self::retry).
     waiting: BTreeMap<u64, bool>,
-    /// The peers whose report of this member's removal has been neither accepted nor checked.
+    /// The peers whose report of this member's removal was not accepted.
     pub(super) removals: BTreeSet<u64>,
-    /// A peer of another history that has removed this member, and has a quorum.
+    /// A peer of another history that has removed this member, and can serve without it.
     pub(super) removed_by: Option<u64>,
+    /// The last leader whose message was dropped because it has another history.
+    pub(super) other_leader: Option<u64>,
     held: VecDeque<Message>,
     has_news: bool,
 }
@@ -62,9 +65,7 @@ impl Screen {
             return self.trusts(id);
         }
         let is_accepted = !self.holds_all || self.trusts(id);
-        if !is_accepted {
-            self.removals.insert(id);
-        }
+        self.has_news |= !is_accepted && self.removals.insert(id);
         is_accepted
     }
 
@@ -76,6 +77,9 @@ impl Screen {
                 (self.took_foreign_snapshot, self.has_news) = (true, true);
             }
             return true;
+        }
+        if !self.is_waiting(message.from) && is_from_leader(message) {
+            self.other_leader = Some(message.from);
         }
         if self.is_waiting(message.from) && message.encoded_len() <= MAX_HELD_MESSAGE_BYTES {
             if self.held.len() == MAX_HELD {
@@ -90,6 +94,9 @@ impl Screen {
     pub(super) fn update(&mut self, id: u64, relation: Relation) -> VecDeque<Message> {
         if relation == Relation::Doubtful {
             return VecDeque::new();
+        }
+        if relation != Relation::Different {
+            self.removals.remove(&id);
         }
         let before = self.relations.insert(id, relation);
         self.has_news |= relation == Relation::Different && before != Some(relation);

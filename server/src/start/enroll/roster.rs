@@ -156,7 +156,17 @@ impl Roster {
             return Ok(());
         };
         let status = call::<StatusResponse>(api, url, Method::Status, StatusRequest {}).await;
-        let status = status.map_err(|error| Setback::of_call(url, &error))?;
+        let status = match status {
+            // A member that an operator has added needs no root credentials, and any other is about to be denied.
+            Err(CallError::Denied(error)) => {
+                tracing::warn!(
+                    error,
+                    "failed to compare this member's quota with the cluster's"
+                );
+                return Ok(());
+            }
+            status => status.map_err(|error| Setback::of_call(url, &error))?,
+        };
         // A snapshot can include the free pages, which only `lsm` leaves out.
         let size = match config.engine {
             Some(EngineKind::Lsm) => status.db_size_in_use,
@@ -164,14 +174,17 @@ impl Roster {
         };
         let exceeds_quota = |bytes: i64| u64::try_from(bytes).is_ok_and(|bytes| bytes > quota);
         // With the same quota, this member is no worse off than the others. etcd reports it since 3.6.
-        let is_lower = status.db_size_quota <= 0 || exceeds_quota(status.db_size_quota);
-        if is_lower && exceeds_quota(size) {
+        let is_lower = exceeds_quota(status.db_size_quota);
+        // The same data can take more space here, especially with another engine.
+        if is_lower && exceeds_quota(size.saturating_add(size / 2))
+            || status.db_size_quota <= 0 && exceeds_quota(size)
+        {
             let what = format!(
-                "the database of {url} has {size} bytes, but this member's quota is {quota}"
+                "the database of {url} has {size} bytes, and this member's quota is {quota}, which leaves too little room"
             );
             return Err(Setback::stop(&what, advice::JOIN_QUOTA));
         }
-        if exceeds_quota(status.db_size_quota) {
+        if is_lower {
             tracing::warn!(
                 quota_bytes = quota,
                 cluster_quota_bytes = status.db_size_quota,

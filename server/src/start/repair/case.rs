@@ -10,7 +10,6 @@ use varve_state::directory::evidence::{
 
 use super::Repair;
 use super::evidence::{Archived, Flags, Progress, Seen, Source};
-use super::listen::Listening;
 use crate::peers::routes::{Early, Starting};
 use crate::seeded::RecoveryBug;
 use crate::start::lost::Timelines;
@@ -45,6 +44,15 @@ pub(crate) struct Case {
     pub(super) has_begun: bool,
     /// When to log again that the member is waiting.
     pub(super) next_log: Duration,
+}
+
+/// A wait for requests from the cluster `cluster_id`.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Listening {
+    pub(super) cluster_id: u64,
+    pub(super) has_begun: bool,
+    /// The time of the second round. The first one examines the files, and accepts no connections meanwhile.
+    pub(super) since: Option<Duration>,
 }
 
 /// Changes when a volume is mounted over the WAL or the database, or when a WAL appears.
@@ -132,11 +140,11 @@ impl Repair<'_> {
             found.is_wal_proven() || ignores_extent && scan.origin() == Origin::Empty;
         let may_restore = config.archive.is_some() && config.initial_cluster_is_new && !has_wal;
         let peers = self.peers_of(&found);
-        let sole_voter_of = self.sole_voter_of(&found).filter(|_| !is_forced);
+        let sole_voter_of = self.sole_voter_of(&found);
         let had_peers = found.local.finding == Finding::LostEntries
             || found.local.has_no_data() && !peers.is_empty();
         let progress = Progress {
-            is_contested: sole_voter_of.is_some() && had_peers,
+            is_contested: sole_voter_of.is_some() && had_peers && !is_forced,
             source: is_wal_proven
                 .then_some(Source::Wal)
                 .or(self.archive_source()),
@@ -171,7 +179,7 @@ impl Repair<'_> {
                 is_declared_existing: config.is_declared_existing(),
             },
             peers,
-            listening: sole_voter_of.and_then(|id| self.listening(&found, id)),
+            listening: sole_voter_of.and_then(|id| self.listening(&found, id, is_forced)),
             found,
             progress,
             volumes,

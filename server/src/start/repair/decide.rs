@@ -148,7 +148,12 @@ impl Evidence {
     fn would_split_cluster(&self, plan: Plan) -> bool {
         let runs_alone = !matches!(
             plan,
-            Plan::Stop(_) | Plan::Wait | Plan::Join(_) | Plan::Fetch(_) | Plan::Rejoin(_)
+            Plan::Stop(_)
+                | Plan::Wait
+                | Plan::ReadArchive
+                | Plan::Join(_)
+                | Plan::Fetch(_)
+                | Plan::Rejoin(_)
         );
         let is_gone = |peer: &Peer| matches!(peer, Peer::Empty | Peer::Foreign);
         let is_refuted =

@@ -61,6 +61,12 @@ impl Repair<'_> {
                         case.found.journal.attempts = 0;
                         self.save(&case.found.journal)?;
                     }
+                    // The advice is to force the member, which the next start must then not ignore.
+                    if reason == Reason::NotAlone
+                        && std::mem::take(&mut case.found.journal.was_forced)
+                    {
+                        self.save(&case.found.journal)?;
+                    }
                     return Err(self.refusal(case, reason, &survey));
                 }
                 Plan::MoveLog => return self.move_stray_wal(&mut case.found).map(|()| None),

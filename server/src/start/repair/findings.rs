@@ -111,7 +111,9 @@ impl Repair<'_> {
                 lost_index: ended.lost_index,
                 durable_index: ended.durable_index,
                 was_forced: earlier.was_forced
-                    || self.config.force_new_cluster && ended.durable_index > 0,
+                    || self.config.force_new_cluster
+                        && ended.durable_index > 0
+                        && !ended.has_other_leader,
                 attempts: if may_restart { earlier.attempts + 1 } else { 0 },
                 ..earlier
             })?;

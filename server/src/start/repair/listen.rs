@@ -6,24 +6,15 @@
 use std::time::Duration;
 
 use varve_raftnode::membership::cluster_id;
-use varve_state::directory::evidence::{Examination, Log, Restore};
+use varve_state::directory::evidence::{Examination, Finding, Log, Restore};
 
 use super::Repair;
-use super::case::Case;
+use super::case::{Case, Listening};
 use super::survey::Network;
 use crate::seeded::RecoveryBug;
 
 /// The election timeouts for which a restored member listens once it has heard from old members. They cover an election.
 const ELECTION: u32 = 3;
-
-/// A wait for requests from the cluster `cluster_id`.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Listening {
-    cluster_id: u64,
-    has_begun: bool,
-    /// The time of the second round. The first one examines the files, and accepts no connections meanwhile.
-    since: Option<Duration>,
-}
 
 impl Repair<'_> {
     /// The ID of the cluster in which a start would make this member the only voter.
@@ -45,12 +36,23 @@ impl Repair<'_> {
     }
 
     /// Returns `None` if the sole voter of `cluster_id` need not listen.
-    pub(super) fn listening(&self, found: &Examination, cluster_id: u64) -> Option<Listening> {
+    pub(super) fn listening(
+        &self,
+        found: &Examination,
+        cluster_id: u64,
+        is_forced: bool,
+    ) -> Option<Listening> {
         let local = found.local;
         let is_new =
             local.has_no_data() || (local.log, local.restore) == (Log::Intact, Restore::Fresh);
+        // If a supervisor restarts a forced member that a leader has stopped, it must not serve for a moment each time.
+        let is_due = if is_forced {
+            !local.has_no_data() && local.finding == Finding::LostEntries
+        } else {
+            is_new
+        };
         let is_exempt = self.config.is_temporary || RecoveryBug::SoleVoterStartsAtOnce.is_enabled();
-        (is_new && !is_exempt).then_some(Listening {
+        (is_due && !is_exempt).then_some(Listening {
             cluster_id,
             has_begun: false,
             since: None,

@@ -163,6 +163,26 @@ fn a_founder_that_started_during_a_partition_stops_until_it_is_forced() {
     }
 }
 
+#[test]
+fn a_restored_founder_that_has_grown_again_stops_when_the_old_cluster_returns() {
+    let mut group = cluster(1, &FLAGS);
+    grow(&mut group, &binary());
+    let backup = save(&group);
+    lose_founder(&mut group);
+    // The record that this leaves must not prevent the restore.
+    assert_refuses(&mut group, &[], HAS_OTHERS);
+    restore_founder(&group, &backup);
+    signal_others(&group, Signal::STOP);
+    start_founder(&mut group, &[]);
+    let seat = group.add_seat(binary());
+    group.seats[seat].flags = vec![format!("--join={}", group.seats[0].client_url())];
+    group.start(seat, &[seat], "new");
+    assert_eq!(value(&group, seat, "account"), VALUE);
+    signal_others(&group, Signal::CONT);
+    assert!(!group.seats[0].wait_end().success());
+    assert!(group.seats[0].output().contains("another leader"));
+}
+
 /// Restarts the founder with an archive, and returns that flag once there is a recovery point.
 fn archive(group: &mut Group) -> String {
     let dir = group.dir.path().join("archive");
@@ -185,7 +205,7 @@ fn a_founder_does_not_restore_an_archive_from_before_its_cluster_grew() {
     start_founder(&mut group, &[]);
     grow(&mut group, &binary());
     lose_founder(&mut group);
-    assert_refuses(&mut group, &[&flag], HAS_OTHERS);
+    assert_refuses(&mut group, &[&flag], "If the cluster is still running");
 }
 
 #[test]

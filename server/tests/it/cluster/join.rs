@@ -272,7 +272,13 @@ fn a_member_whose_quota_is_too_low_does_not_add_itself() {
         .push("--quota-backend-bytes=90000".to_owned());
     assert_fails(&mut group, seat, "quota is 90000");
     assert_eq!(roles(&group), (1, 0));
-    group.seats[seat].flags.pop();
+    let url = group.seats[seat].peer_url();
+    group.ctl_at_last(
+        &[0],
+        &["member", "add", "m1", "--learner", "--peer-urls", &url],
+    );
+    assert_fails(&mut group, seat, "quota is 90000");
+    group.seats[seat].flags[1] = "--serve-as-learner".to_owned();
     start(&mut group, seat);
     assert_serves(&group, seat);
 }

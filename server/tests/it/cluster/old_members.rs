@@ -292,6 +292,12 @@ fn members_that_a_forced_restore_has_removed_stop() {
         group.seats[0].flags = vec!["--force-new-cluster".into()];
         group.restart(0);
         group.seats[0].flags.clear();
+        assert_eq!(value(&group, 0, "account"), VALUE);
+        // It has no quorum until this member starts.
+        group.ctl(
+            &[0],
+            &["member", "add", "new", "--peer-urls=unix://absent:0"],
+        );
         for seat in [1, 2] {
             group.start(seat, &ALL, "new");
         }
@@ -299,7 +305,7 @@ fn members_that_a_forced_restore_has_removed_stop() {
             group.seats[seat].wait_end();
             assert!(group.seats[seat].output().contains("permanently removed"));
         }
-        assert_eq!(value(&group, 0, "account"), VALUE);
+        assert!(!group.seats[0].has_ended());
         for seat in ALL {
             restore(&mut group, seat, &backup);
         }
@@ -327,7 +333,7 @@ fn without_the_restore_check_a_restored_member_meets_the_old_leader_as_in_etcd()
 
 /// The forced member was down when the others were added, so it has not removed them.
 #[test]
-fn a_forced_member_ignores_the_members_that_it_never_listed() {
+fn a_forced_member_does_not_serve_beside_members_that_it_never_listed() {
     let mut group = cluster(1, &FLAGS);
     let copy = group.dir.path().join("copy");
     group.seats[0].stop();
@@ -346,6 +352,15 @@ fn a_forced_member_ignores_the_members_that_it_never_listed() {
     wipe(&mut group, 0);
     std::fs::rename(&copy, &group.seats[0].data_dir).unwrap();
     group.seats[0].flags = vec!["--force-new-cluster".into()];
+    for cause in ["another leader", "a second cluster"] {
+        group.start(0, &[0], "new");
+        assert!(!group.seats[0].wait_end().success());
+        assert!(group.seats[0].output().contains(cause));
+    }
+    // Without their quorum, it ignores them.
+    group.seats[1].kill();
+    group.seats[2].kill();
+    group.start(1, &ALL, "existing");
     group.restart(0);
     wait_logged(&group, 0, IGNORED);
     assert_eq!(value(&group, 0, "account"), VALUE);
