@@ -368,6 +368,12 @@ pub fn open_filtered(
         End::Hole(tail) if !options.unsafe_no_fsync => return Err(tail.error().into()),
         End::Torn(tail) | End::Hole(tail) => Some(tail),
     };
+    // A crash explains this tail, but so does a zeroed sector, and then its entries were acknowledged.
+    if let Some(tail) = torn_tail.as_ref().filter(|tail| tail.has_commit)
+        && let Err(error) = tail.save(fs)
+    {
+        tracing::warn!(%error, "failed to keep a copy of the torn end of the WAL");
+    }
     let known: Vec<_> = outline.valid_snapshots().cloned().collect();
     let from_file = snapshotter.load_newest_valid(&known)?;
     let file_index = from_file.as_ref().map_or(0, |s| s.metadata.index);

@@ -46,7 +46,7 @@ pub(crate) fn repair(fs: &DynFs, dir: &Path) -> Result<bool> {
 }
 
 /// Copies the whole segment to `<segment>.broken`.
-fn set_aside(fs: &DynFs, from: &dyn File, path: &Path) -> Result<()> {
+pub(crate) fn set_aside(fs: &DynFs, from: &dyn File, path: &Path) -> Result<()> {
     let mut name = OsString::from(path);
     name.push(".broken");
     let copy_path = PathBuf::from(name);

@@ -118,7 +118,7 @@ impl Stored {
             tracing::warn!(
                 database_index = durable_index,
                 log_index,
-                "the database is ahead of the WAL; resuming from the database's index"
+                "the database is ahead of the WAL; resuming from the database's index, without any v2 writes after the WAL's end"
             );
             boot.save_restart()?;
         }

@@ -299,3 +299,31 @@ fn all_reject_committed_entries_after_a_zeroed_sector() {
 fn all_reject_a_bad_checksum() {
     check(WalDamage::FlippedBit);
 }
+
+#[test]
+fn a_start_keeps_a_copy_of_committed_entries_that_may_be_torn() {
+    require_varve();
+    let scratch = scratch();
+    let mut member = Member::new(scratch.path()).in_etcds_file();
+    member.flags.push("--enable-v2".to_owned());
+    write_history(&member);
+    let (segment, last) = (member.data_dir.join(SEGMENT), 3 * KEYS_PER_RUN - 1);
+    let wal = Wal::open_segment_read_only(&RealFs::shared(), &segment).unwrap();
+    let [start, end] = [last - 5, last].map(|n| record_of(&segment, n).offset);
+    // The last put and one hard state are a single write, so a crash can explain the zeros before them.
+    let later = wal
+        .records()
+        .unwrap()
+        .flatten()
+        .filter(|it| it.offset > end)
+        .nth(1);
+    let file = File::options().write(true).open(&segment).unwrap();
+    if let Some(later) = later {
+        file.set_len(later.offset).unwrap();
+    }
+    let zeros = vec![0; usize::try_from(end - start).unwrap()];
+    file.write_all_at(&zeros, start).unwrap();
+    assert_eq!(data(member.start()).v3.len(), last + 1);
+    let kept = fs::read(segment.with_added_extension("broken")).unwrap();
+    assert!(contains(&kept, &format!("new{last}")));
+}

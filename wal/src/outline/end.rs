@@ -16,6 +16,7 @@ use crate::error::{Error, Result};
 use crate::format::RecordKind;
 use crate::name::SegmentName;
 use crate::records::Record;
+use crate::repair::set_aside;
 use crate::salvage::SegmentSalvage;
 
 const READ_BYTES: usize = 256 << 10;
@@ -44,6 +45,16 @@ pub struct Tail {
 }
 
 impl Tail {
+    /// Copies the segment to `<segment>.broken`.
+    pub fn save(&self, fs: &DynFs) -> Result<()> {
+        let file = fs.open(&self.segment, OpenOptions::read_only());
+        set_aside(
+            fs,
+            &*file.map_err(Error::io("open", &self.segment))?,
+            &self.segment,
+        )
+    }
+
     /// The error for a tail that has a commit index.
     pub fn error(&self) -> Error {
         Error::Malformed {
