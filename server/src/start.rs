@@ -35,7 +35,7 @@ use varve_state::database::CustomEngine;
 use varve_state::directory::advice;
 use varve_state::{Seeded, StartError};
 use varve_tls::ClientTls;
-use varve_vfs::{DynFs, RealFs};
+use varve_vfs::{DynFs, OpenOptions, RealFs, available_bytes};
 
 use self::archiving::Archiving;
 use self::assemble::{Parts, Surroundings};
@@ -258,6 +258,10 @@ fn start_once(
         )?)
     })?;
     let (core, ending) = (member.core, member.observer.ending.subscribe());
+    if let Ok(dir) = repair.fs.open(&repair.dir.snap, OpenOptions::read_only()) {
+        core.readers()
+            .watch_disk(move || available_bytes(&*dir).ok()?);
+    }
     peers.bind(member.host);
     let archiver = wait_replayed(core.node(), commit_index, &ending)
         .and_then(|()| refuse_removed(&core.cluster().read()))

@@ -38,6 +38,8 @@ const MAX_FRUITLESS_MOVES: u32 = 3;
 /// On a full disk, a pass ends after this many consecutive steps without space, and runs at most this often.
 const MAX_FAILED_STEPS: u32 = 256;
 const MAX_PASSES: u32 = 4;
+/// On a nearly full disk, this fraction of the data stays free in the file, for the next commits.
+const HEADROOM_DIVISOR: u64 = 8;
 /// Readers are polled at this interval, at most once per page of the file: little is at stake in a small one.
 const POLL: Duration = Duration::from_millis(1);
 
@@ -253,7 +255,10 @@ impl<'a> Reclaim<'a> {
             // The other meta page still has the higher mark.
             self.commit_meta(&mut writer, true)?;
         }
-        let mark = self.high_water().max(writer.previous_high_water);
+        let mut mark = self.high_water().max(writer.previous_high_water);
+        if self.engine.must_keep_space() {
+            mark += (mark / HEADROOM_DIVISOR).max(MIN_STEP_PAGES);
+        }
         #[cfg(feature = "failpoints")]
         fail::fail_point!("defragBeforeRename");
         self.engine.cut(&mut writer, mark * self.engine.page_size)?;

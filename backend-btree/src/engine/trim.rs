@@ -21,6 +21,7 @@ const WORTH_MOVING_PERCENT: u64 = 6;
 const MIN_FREE_PAGES: u64 = 16;
 /// Bytes that one step removes from the file. Truncating a GiB at once blocks commits for half a second.
 const TRIM_BYTES: u64 = 16 << 20;
+const NEARLY_FULL_BYTES: u64 = 16 << 20;
 
 impl BtreeEngine {
     /// The nodes worth moving with the next commit. Half of the free pages stay free for later commits.
@@ -45,12 +46,22 @@ impl BtreeEngine {
         // Twice the room: a file at rest is not cut and grown in turns.
         let tolerated = room + (room - need).max(self.page_size);
         let len = self.file_len.load(Ordering::Relaxed);
-        if len <= tolerated {
+        if len <= tolerated || self.must_keep_space() {
             return false;
         }
         let partial = Some(len.saturating_sub(TRIM_BYTES)).filter(|len| *len > tolerated);
         // The commit itself stands; a file that could not be cut is only longer than needed.
         self.cut(writer, partial.unwrap_or(room)).is_ok() && partial.is_some()
+    }
+
+    /// Whether space that the file gives up may not come back. The program that has filled the disk would take it, and a
+    /// commit that lacks space is fatal unless the file is standalone.
+    pub(super) fn must_keep_space(&self) -> bool {
+        self.registry.newest().pages.generations.is_none()
+            && matches!(
+                varve_vfs::available_bytes(&*self.file),
+                Ok(Some(..NEARLY_FULL_BYTES))
+            )
     }
 
     pub(super) fn cut(&self, writer: &mut Writer, len: u64) -> Result<()> {

@@ -21,7 +21,7 @@ use crate::peers::routes::Digest;
 
 /// How long to wait for an index that has not been applied yet.
 pub(crate) const REACH_TIMEOUT: Duration = Duration::from_secs(3);
-/// How long a pin lasts. It keeps the database from reusing the pages of its view.
+/// How long a pin lasts. Until it is hashed, it keeps the database from reusing the pages of its view.
 const PIN_LIFETIME: Duration = Duration::from_secs(10);
 /// Each member requests one pin at a time.
 const MAX_PINS: usize = 64;
@@ -45,7 +45,10 @@ impl Pinned {
     /// Reads the whole database on the first call. Fails if the view is revoked before that ends.
     pub(crate) fn digest(&self) -> Result<Digest, String> {
         let compute = || self.view.scan(|view, proceed| self.compute(view, proceed));
-        self.digest.get_or_init(compute).clone()
+        let digest = self.digest.get_or_init(compute).clone();
+        // The pin lasts for further requests, which need only the digest.
+        self.view.release();
+        digest
     }
 
     fn compute(
@@ -204,7 +207,9 @@ impl Pins {
     /// Pins the state at `index`, and keeps it for later calls.
     pub(crate) async fn pin(self: &Arc<Self>, index: u64) -> Result<Arc<Pinned>, Missed> {
         let kept = self.state.lock().kept.get(&index).cloned();
-        if let Some(kept) = kept.filter(|kept| kept.view.check().is_ok()) {
+        if let Some(kept) = kept
+            .filter(|kept| kept.view.check().is_ok() || matches!(kept.digest.get(), Some(Ok(_))))
+        {
             return Ok(kept);
         }
         let pinned = self.pin_from(index).await.ok_or(Missed::NotReached)?;

@@ -1,7 +1,7 @@
 //! Revokes the snapshots of background tasks when clients or a defragmentation need their space.
 //!
 //! A task borrows its snapshot only while it reads the database, so it loses it even if it hangs in other I/O.
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use varve_backend::Backend;
@@ -20,6 +20,10 @@ pub(crate) enum Yielded {
     Quota,
     #[error("gave up the database snapshot for a defragmentation")]
     Defragmentation,
+    #[error("gave up the database snapshot because the disk is nearly full")]
+    Disk,
+    #[error("the database snapshot was already released")]
+    Released,
 }
 
 /// A value that pins database space until it is dropped or revoked.
@@ -30,6 +34,10 @@ impl<T> Revocable<T> {
     pub(crate) fn with<R>(&self, read: impl FnOnce(&T) -> R) -> Result<R, Yielded> {
         let value = self.0.lock().clone()?;
         Ok(read(&value))
+    }
+
+    pub(crate) fn release(&self) {
+        *self.0.lock() = Err(Yielded::Released);
     }
 
     pub(crate) fn check(&self) -> Result<(), Yielded> {
@@ -53,12 +61,13 @@ impl<T> Revocable<T> {
 }
 
 trait Revoke: Send + Sync {
-    fn revoke(&self, reason: Yielded);
+    /// Returns whether it still had its value.
+    fn revoke(&self, reason: Yielded) -> bool;
 }
 
 impl<T: Send + Sync> Revoke for Revocable<T> {
-    fn revoke(&self, reason: Yielded) {
-        *self.0.lock() = Err(reason);
+    fn revoke(&self, reason: Yielded) -> bool {
+        std::mem::replace(&mut *self.0.lock(), Err(reason)).is_ok()
     }
 }
 
@@ -67,6 +76,8 @@ struct Reader {
     snapshot: Weak<dyn Revoke>,
     /// The [sizes](Readers::sizes) above which it yields.
     limits: [u64; 2],
+    /// The size in use when it began.
+    began_at: u64,
 }
 
 #[derive(Default)]
@@ -79,6 +90,7 @@ pub(crate) struct Readers {
     backend: Backend,
     engine: EngineKind,
     quota: u64,
+    disk: OnceLock<Box<dyn Fn() -> Option<u64> + Send + Sync>>,
     state: Mutex<State>,
 }
 
@@ -88,6 +100,7 @@ impl Readers {
             backend: backend.clone(),
             engine,
             quota: quota.unwrap_or(u64::MAX),
+            disk: OnceLock::new(),
             state: Mutex::default(),
         });
         // A timer would be too late for a burst of writes, and a follower checks no requests.
@@ -97,6 +110,11 @@ impl Readers {
                 let [counted, in_use] = readers.sizes();
                 readers.revoke(Yielded::Quota, |reader| {
                     counted > reader.limits[0] || in_use > reader.limits[1]
+                });
+                // Other programs change the free space, so this limit cannot be fixed in advance.
+                readers.revoke(Yielded::Disk, |reader| {
+                    reader.snapshot.strong_count() == 0
+                        || in_use.saturating_sub(reader.began_at) > readers.room_on_disk()
                 });
             }
         }));
@@ -108,6 +126,24 @@ impl Readers {
     fn sizes(&self) -> [u64; 2] {
         let sizes = self.backend.sizes();
         [counted_bytes(self.engine, sizes), sizes.in_use_bytes]
+    }
+
+    /// Supplies the free bytes of the database's file system. Without this, only the quota limits a reader.
+    pub(crate) fn watch_disk(&self, available: impl Fn() -> Option<u64> + Send + Sync + 'static) {
+        self.disk.get_or_init(|| Box::new(available));
+    }
+
+    /// The bytes that commits can still write.
+    fn room_on_disk(&self) -> u64 {
+        let (sizes, available) = (
+            self.backend.sizes(),
+            self.disk.get().and_then(|disk| disk()),
+        );
+        let reusable = match self.engine {
+            EngineKind::Btree => sizes.total_bytes.saturating_sub(sizes.in_use_bytes),
+            _ => 0,
+        };
+        available.unwrap_or(u64::MAX).saturating_add(reusable)
     }
 
     /// Halfway from `size` to the next size at which writes are rejected. With a fixed threshold, a member that stays
@@ -126,7 +162,8 @@ impl Readers {
         task: &'static str,
         snapshot: T,
     ) -> Result<Arc<Revocable<T>>, Yielded> {
-        let limits = self.sizes().map(|size| self.limit(size));
+        let sizes = self.sizes();
+        let limits = sizes.map(|size| self.limit(size));
         let mut state = self.state.lock();
         if state.defragmentations > 0 {
             return Err(Yielded::Defragmentation);
@@ -140,6 +177,7 @@ impl Readers {
             task,
             snapshot,
             limits,
+            began_at: sizes[1],
         });
         Ok(held)
     }
@@ -162,8 +200,7 @@ impl Readers {
     fn revoke(&self, reason: Yielded, is_due: impl FnMut(&mut Reader) -> bool) {
         let due: Vec<_> = self.state.lock().readers.extract_if(.., is_due).collect();
         for Reader { task, snapshot, .. } in due {
-            if let Some(snapshot) = snapshot.upgrade() {
-                snapshot.revoke(reason);
+            if snapshot.upgrade().is_some_and(|it| it.revoke(reason)) {
                 tracing::info!(task, %reason, "interrupted a background read");
             }
         }

@@ -9,7 +9,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use varve_machine::StartError;
 use varve_raftnode::membership::to_json;
-use varve_vfs::{DynFs, durable};
+use varve_vfs::{DynFs, Fs, durable};
 
 use super::layout::DataDir;
 
@@ -110,7 +110,7 @@ impl SideFile {
     ) -> Result<(), StartError> {
         let path = (self.path)(dir);
         match durable::write_file(&**fs, &path, to_json(value).as_bytes(), 0o600) {
-            Ok(()) => inherit_owner(fs, &path),
+            Ok(()) => inherit_owner(&**fs, &path),
             Err(error) => self.fail(dir, "write", &error)?,
         }
         Ok(())
@@ -149,7 +149,7 @@ impl SideFile {
 /// Gives a file that root wrote to the owner of its directory. etcd replaces no file at a start, so running it once as
 /// root does not lock out the service's user.
 #[cfg(unix)]
-fn inherit_owner(fs: &DynFs, path: &Path) {
+pub fn inherit_owner(fs: &dyn Fs, path: &Path) {
     use std::os::unix::fs::{MetadataExt as _, lchown};
     let parent = fs.open(
         &varve_vfs::parent_dir(path),
@@ -165,4 +165,4 @@ fn inherit_owner(fs: &DynFs, path: &Path) {
 }
 
 #[cfg(not(unix))]
-fn inherit_owner(_: &DynFs, _: &Path) {}
+pub fn inherit_owner(_: &dyn Fs, _: &Path) {}

@@ -66,3 +66,19 @@ fn a_revocation_ends_a_running_hash() {
     assert_eq!(hashed, Err(Yielded::Defragmentation.to_string()));
     assert_eq!(readers.hash_kv(&store, 0), Ok(store.hash_kv(0).unwrap()));
 }
+
+#[test]
+fn a_stalled_reader_yields_before_it_fills_the_disk() {
+    let readers = filled(1);
+    let backend = readers.backend.clone();
+    let capacity = backend.sizes().total_bytes + (2 << 20);
+    readers.watch_disk(move || capacity.checked_sub(backend.sizes().total_bytes));
+    let held = readers.hold("test", readers.backend.view()).unwrap();
+    write(&readers.backend, 0);
+    assert_eq!(held.check(), Ok(()));
+    for row in 0..ROWS {
+        write(&readers.backend, row);
+        assert!(readers.backend.sizes().total_bytes <= capacity);
+    }
+    assert_eq!(held.check(), Err(Yielded::Disk));
+}

@@ -233,3 +233,32 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
     }
     finish(&group, traffic);
 }
+
+#[test]
+#[ignore = "needs root, to mount a tmpfs"]
+fn a_member_keeps_its_working_space_while_another_program_fills_the_disk() {
+    let disk = SmallDisk::mount(150).unwrap();
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
+    group.seats[0].data_dir = disk.0.path().join("data");
+    group.seats[0].flags = vec!["--backend=btree".into(), "--backend-batch-limit=1".into()];
+    group.start_all();
+    let mut log = std::fs::File::create(disk.0.path().join("log")).unwrap();
+    let large = "x".repeat(100_000);
+    for _ in 0..30 {
+        group.ctl(&[0], &["put", "key", &large]);
+    }
+    disk.fill(1 << 20);
+    group.ctl(&[0], &["compaction", "--physical", "31"]);
+    let mut run = |args: &[&str], times: usize| {
+        for _ in 0..times {
+            std::io::copy(&mut std::io::repeat(0), &mut log).unwrap_err();
+            group.ctl(&[0], args);
+        }
+    };
+    // These commits would trim the file.
+    run(&["put", "small", "v"], 10);
+    run(&["put", "key", &large], 10);
+    run(&["defrag"], 1);
+    run(&["put", "small", &large[..2000]], 10);
+    assert!(group.seats[0].stop().success());
+}
