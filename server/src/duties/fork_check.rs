@@ -116,6 +116,15 @@ impl ForkCheck {
         self.restores.screen(|screen| screen.accepts_removal(id))
     }
 
+    pub(crate) fn is_forced(&self) -> bool {
+        self.restores.is_forced
+    }
+
+    /// Whether `id` has led another history for so long that it must have a quorum.
+    pub(crate) fn is_lasting_leader(&self, id: u64) -> bool {
+        self.restores.lasting_leader.load(Ordering::Relaxed) == id && id != 0
+    }
+
     fn passes_gate(&self, message: &Message) -> bool {
         self.is_done.load(Ordering::Relaxed) || self.gate.lock().admits(message)
     }
@@ -132,7 +141,7 @@ impl ForkCheck {
         tokio::select! {
             biased;
             error = self.restores.run(core, &deliver) => error,
-            error = self.restores.other_leader(core) => error,
+            never = self.restores.watch_other_leader(core) => match never {},
             error = self.confirm(core) => error,
         }
     }

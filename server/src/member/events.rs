@@ -71,7 +71,7 @@ pub(crate) enum Ending {
     Damaged(String),
     /// It has lost entries that it acknowledged. The leader has committed up to this index.
     LogLost(String, u64),
-    /// It is the only voter, but the member with this ID also leads its cluster.
+    /// The member with this ID leads a second cluster that has the same cluster ID.
     OtherLeader(u64),
     /// The cluster goes on without it, for good: a clean end.
     Removed,
@@ -107,7 +107,7 @@ impl Ending {
             Self::OtherLeader(id) => Err(StartError::unrecovered(
                 None,
                 format!(
-                    "this member is the only voter, but another leader of its cluster ({id:x}) has addressed it"
+                    "this member serves a second cluster: another leader of its cluster ({id:x}) has addressed it"
                 ),
                 advice::OTHER_LEADER,
             )),

@@ -13,8 +13,8 @@ use varve_proto::raftpb::{Message, MessageType};
 use super::routes::{CLUSTER_ID, PEER_URLS};
 use crate::config::Url;
 
-/// A request can name any URLs.
-const MAX_URLS: usize = 32;
+/// A request can name any URLs and any sender.
+const MAX_CALLERS: usize = 32;
 
 /// Whether only a leader sends this kind of message.
 pub(crate) fn is_from_leader(message: &Message) -> bool {
@@ -27,7 +27,7 @@ pub(crate) fn is_from_leader(message: &Message) -> bool {
 pub(crate) struct Heard {
     cluster_id: u64,
     pub(crate) peer_urls: BTreeSet<String>,
-    pub(crate) has_leader: bool,
+    pub(crate) leaders: BTreeSet<u64>,
 }
 
 /// Shared by the peer listeners and the startup. It records nothing until [`listen`](Self::listen) names a cluster.
@@ -54,9 +54,17 @@ impl Callers {
             && cluster_id == Some(heard.cluster_id)
         {
             let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());
-            let urls = urls.iter().flatten().take(MAX_URLS - heard.peer_urls.len());
+            let urls = urls
+                .iter()
+                .flatten()
+                .take(MAX_CALLERS - heard.peer_urls.len());
             heard.peer_urls.extend(urls.map(Url::to_string));
-            heard.has_leader |= Message::decode(body).is_ok_and(|it| is_from_leader(&it));
+            if let Ok(message) = Message::decode(body)
+                && is_from_leader(&message)
+                && heard.leaders.len() < MAX_CALLERS
+            {
+                heard.leaders.insert(message.from);
+            }
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use varve_proto::raftpb::Message;
+use varve_proto::raftpb::{Message, MessageType};
 use varve_raftnode::{Node, PeerHost, ReceiveError, RequestError};
 use varve_state::apply::ClusterView;
 use varve_vfs::DynFs;
@@ -53,18 +53,21 @@ impl MemberHost {
         }
     }
 
-    /// The only voter is in every quorum, so a second leader proves a second cluster. Raft notices that only at some
-    /// indexes and terms. A member that merely replays an early membership does not lead.
+    /// Whether `message` proves that a second cluster is serving.
     fn is_other_leader(&self, message: &Message) -> bool {
-        is_from_leader(message)
-            && self
-                .cluster
-                .read()
-                .voters()
-                .map(|it| it.id)
-                .eq([self.local_id])
-            && self.node.status().leader == self.local_id
-            && !RecoveryBug::OtherLeaderIgnored.is_enabled()
+        if !is_from_leader(message) || RecoveryBug::OtherLeaderIgnored.is_enabled() {
+            return false;
+        }
+        // The only voter is in every quorum, so any second leader is proof, which Raft notices only at some indexes and
+        // terms. A member that merely replays an early membership does not lead.
+        let status = self.node.status();
+        let leads_alone = status.leader == self.local_id
+            && (self.cluster.read().voters()).all(|it| it.id == self.local_id);
+        // The removals of a forced start may be about to end that leader's quorum.
+        let etcd_stops =
+            message.r#type() == MessageType::MsgHeartbeat && message.commit > status.commit;
+        leads_alone && (etcd_stops || !self.fork_check.is_forced())
+            || self.fork_check.is_lasting_leader(message.from)
     }
 }
 

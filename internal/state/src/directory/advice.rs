@@ -85,7 +85,7 @@ macro_rules! without_log {
     () => {
         concat!(
             "Keep the data directory. If the WAL is on another volume, mount it and start again. Otherwise, the database has \
-             all but the last moments of data. ",
+             all but the last moments of v3 data. v2 keys are only in the WAL and the .snap files, so a restore loses them. ",
             restore_database!(),
             ". If the database is corrupt too, recover its readable keys with varveutl salvage"
         )
@@ -200,8 +200,8 @@ pub const OTHER_LEADER: &str = concat!(
     "Otherwise, keep its data directory, which may have writes that the other members lack (etcd-dump-db diff). To keep \
      their data, ",
     replace!(),
-    " and all members in --initial-cluster. To keep this member's data instead, stop the others for good, and start it once \
-     with --force-new-cluster"
+    " and all members in --initial-cluster. To keep this member's data instead, stop the others for good, and start it again. \
+     If it is the only voter, start it once with --force-new-cluster"
 );
 pub const HAS_RUN: &str = concat!(
     if_unmounted!(),

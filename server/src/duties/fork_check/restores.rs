@@ -3,8 +3,10 @@
 //! Every process asks each peer for its lineage before Raft hears that peer. Of two processes, the one that started later
 //! is therefore protected, and it never responds to the other.
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -65,7 +67,9 @@ pub(super) struct RestoreCheck {
     at_start: (Lineage, bool),
     /// Whether the WAL has the whole history so far, but no committed request.
     awaits_request: bool,
-    is_forced: bool,
+    pub(super) is_forced: bool,
+    /// The leader of another history that has a quorum, or 0.
+    pub(super) lasting_leader: AtomicU64,
 }
 
 impl RestoreCheck {
@@ -97,6 +101,7 @@ impl RestoreCheck {
             at_start: (lineage, has_run),
             awaits_request,
             is_forced,
+            lasting_leader: AtomicU64::new(0),
         })
     }
 
@@ -288,24 +293,17 @@ impl RestoreCheck {
         }
     }
 
-    /// Completes when another history has kept a leader for so long that it must have a quorum. etcd stops at that
-    /// leader's first heartbeat, and dropping them all would leave two clusters serving.
-    pub(super) async fn other_leader(&self, core: &Core) -> StartError {
+    /// Maintains `lasting_leader`. etcd stops at the first heartbeat from another history, and dropping them all would
+    /// leave two clusters serving.
+    pub(super) async fn watch_other_leader(&self, core: &Core) -> Infallible {
         let mut timeouts = 0;
         loop {
             sleep(core.config().election_timeout).await;
-            match self.screen(|screen| screen.other_leader.take()) {
-                Some(id)
-                    if timeouts >= STEP_DOWN && !RecoveryBug::OtherLeaderIgnored.is_enabled() =>
-                {
-                    let reason = format!(
-                        "another leader of its cluster ({id:x}) addresses this member, and has another history"
-                    );
-                    return StartError::unrecovered(None, reason, ADVICE);
-                }
-                Some(_) => timeouts += 1,
-                None => timeouts = 0,
-            }
+            let leader = self.screen(|screen| screen.other_leader.take());
+            timeouts = leader.map_or(0, |_| timeouts + 1);
+            let lasting = leader.filter(|_| timeouts > STEP_DOWN);
+            self.lasting_leader
+                .store(lasting.unwrap_or(0), Ordering::Relaxed);
         }
     }
 

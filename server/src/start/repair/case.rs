@@ -135,12 +135,20 @@ impl Repair<'_> {
             recorded if auto_repair => recorded,
             _ => Finding::None,
         };
+        let sole_voter_of = self.sole_voter_of(&found);
+        let listening = self.listening(&found, sole_voter_of, is_forced);
+        // It lacks none of its own cluster's entries, so it may start once that leader is silent.
+        if found.local.finding == Finding::LostEntries
+            && found.journal.other_leader.is_some()
+            && sole_voter_of.is_none()
+        {
+            found.local.finding = Finding::None;
+        }
         let Examination { journal, scan, .. } = &found;
         let is_wal_proven =
             found.is_wal_proven() || ignores_extent && scan.origin() == Origin::Empty;
         let may_restore = config.archive.is_some() && config.initial_cluster_is_new && !has_wal;
         let peers = self.peers_of(&found);
-        let sole_voter_of = self.sole_voter_of(&found);
         let had_peers = found.local.finding == Finding::LostEntries
             || found.local.has_no_data() && !peers.is_empty();
         let progress = Progress {
@@ -179,7 +187,7 @@ impl Repair<'_> {
                 is_declared_existing: config.is_declared_existing(),
             },
             peers,
-            listening: sole_voter_of.and_then(|id| self.listening(&found, id, is_forced)),
+            listening,
             found,
             progress,
             volumes,

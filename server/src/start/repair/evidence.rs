@@ -46,7 +46,7 @@ pub(crate) struct Progress {
     pub(crate) source: Option<Source>,
     pub(crate) archive: Archived,
     pub(crate) seen: Seen,
-    /// Whether this member would be the only voter, although its cluster has shown that it has others.
+    /// Whether this member would serve beside members of its cluster that it does not count.
     pub(crate) is_contested: bool,
     /// Whether the member was repaired too often without becoming ready.
     pub(crate) is_exhausted: bool,

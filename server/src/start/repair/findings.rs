@@ -27,7 +27,7 @@ pub(crate) struct Ended {
     pub(crate) lost_index: u64,
     pub(crate) is_outvoted: bool,
     pub(crate) is_replaced: bool,
-    pub(crate) has_other_leader: bool,
+    pub(crate) other_leader: Option<u64>,
 }
 
 impl Ended {
@@ -40,7 +40,10 @@ impl Ended {
             },
             is_outvoted,
             is_replaced: false,
-            has_other_leader: matches!(ending, Some(Ending::OtherLeader(_))),
+            other_leader: match ending {
+                Some(Ending::OtherLeader(id)) => Some(*id),
+                _ => None,
+            },
         }
     }
 }
@@ -91,7 +94,7 @@ impl Repair<'_> {
             // A WAL that has lost entries opens normally, so the loss is recorded even if it cannot be repaired.
             StartError::LogLost(_) => (Damage::Log, self.config.auto_rejoin),
             // Both sides may have acknowledged writes, so only an operator can choose one.
-            _ if ended.has_other_leader => (Damage::Log, false),
+            _ if ended.other_leader.is_some() => (Damage::Log, false),
             _ if error.is_database_damage() && self.config.auto_repair => (Damage::Database, true),
             _ => return false,
         };
@@ -107,13 +110,14 @@ impl Repair<'_> {
                 owner: Some(owner),
                 is_outvoted: ended.is_outvoted,
                 is_replaced: ended.is_replaced,
+                other_leader: ended.other_leader,
                 is_approved: false,
                 lost_index: ended.lost_index,
                 durable_index: ended.durable_index,
                 was_forced: earlier.was_forced
                     || self.config.force_new_cluster
                         && ended.durable_index > 0
-                        && !ended.has_other_leader,
+                        && ended.other_leader.is_none(),
                 attempts: if may_restart { earlier.attempts + 1 } else { 0 },
                 ..earlier
             })?;

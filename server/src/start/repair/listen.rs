@@ -35,24 +35,26 @@ impl Repair<'_> {
         }
     }
 
-    /// Returns `None` if the sole voter of `cluster_id` need not listen.
+    /// Returns `None` if the member need not listen.
     pub(super) fn listening(
         &self,
         found: &Examination,
-        cluster_id: u64,
+        sole_voter_of: Option<u64>,
         is_forced: bool,
     ) -> Option<Listening> {
         let local = found.local;
         let is_new =
             local.has_no_data() || (local.log, local.restore) == (Log::Intact, Restore::Fresh);
-        // If a supervisor restarts a forced member that a leader has stopped, it must not serve for a moment each time.
-        let is_due = if is_forced {
-            !local.has_no_data() && local.finding == Finding::LostEntries
+        // A supervisor restarts a member that another leader has stopped. It must not serve for a moment each time.
+        let was_stopped =
+            local.finding == Finding::LostEntries && found.journal.other_leader.is_some();
+        let cluster_id = if was_stopped {
+            found.cluster_id()?
         } else {
-            is_new
+            sole_voter_of.filter(|_| is_new && !is_forced)?
         };
         let is_exempt = self.config.is_temporary || RecoveryBug::SoleVoterStartsAtOnce.is_enabled();
-        (is_due && !is_exempt).then_some(Listening {
+        (!is_exempt).then_some(Listening {
             cluster_id,
             has_begun: false,
             since: None,
@@ -69,14 +71,17 @@ impl Repair<'_> {
             return true;
         }
         let is_empty = case.found.local.has_no_data();
-        let may_elect = !is_empty && !heard.has_leader && !heard.peer_urls.is_empty();
+        let (members, known) = (case.found.members(), case.found.journal.other_leader);
+        let has_leader =
+            (heard.leaders.iter()).any(|id| known == Some(*id) || members.member(*id).is_none());
+        let may_elect = !is_empty && !has_leader && !heard.peer_urls.is_empty();
         let timeout = self.config.election_timeout * if may_elect { ELECTION } else { 1 };
         if waited.saturating_sub(*listening.since.get_or_insert(waited)) < timeout {
             return true;
         }
         case.listening = None;
         // A restore is deliberate, so old members that cannot serve do not prevent it.
-        if heard.has_leader || is_empty && !heard.peer_urls.is_empty() {
+        if has_leader || is_empty && !heard.peer_urls.is_empty() {
             case.progress.is_contested = true;
             case.found.journal.peer_urls.extend(heard.peer_urls);
             if is_empty {

@@ -181,6 +181,11 @@ fn a_restored_founder_that_has_grown_again_stops_when_the_old_cluster_returns() 
     signal_others(&group, Signal::CONT);
     assert!(!group.seats[0].wait_end().success());
     assert!(group.seats[0].output().contains("another leader"));
+    assert_refuses(&mut group, &[], "a second cluster");
+    group.seats[1].kill();
+    group.seats[2].kill();
+    start_founder(&mut group, &[]);
+    assert_eq!(value(&group, 0, "account"), VALUE);
 }
 
 /// Restarts the founder with an archive, and returns that flag once there is a recovery point.

@@ -352,7 +352,7 @@ fn a_forced_member_does_not_serve_beside_members_that_it_never_listed() {
     wipe(&mut group, 0);
     std::fs::rename(&copy, &group.seats[0].data_dir).unwrap();
     group.seats[0].flags = vec!["--force-new-cluster".into()];
-    for cause in ["another leader", "a second cluster"] {
+    for cause in ["another leader", "would serve a second cluster"] {
         group.start(0, &[0], "new");
         assert!(!group.seats[0].wait_end().success());
         assert!(group.seats[0].output().contains(cause));
@@ -367,6 +367,25 @@ fn a_forced_member_does_not_serve_beside_members_that_it_never_listed() {
     // A member that it adds itself is heard.
     add(&mut group, &[0, 3]);
     assert_eq!(value(&group, 3, "account"), VALUE);
+}
+
+#[test]
+fn a_forced_member_outlasts_a_leader_whose_quorum_it_has_removed() {
+    let mut group = cluster(3, &FLAGS);
+    group.seats[0].stop();
+    let added = group.add_seat(binary());
+    let url = group.seats[added].peer_url();
+    group.ctl_at_last(&[1], &["member", "add", "m3", "--peer-urls", &url]);
+    group.start(added, &[0, 1, 2, added], "existing");
+    group.wait_healthy(added);
+    group.ctl_at_last(&[1, 2, added], &["move-leader", &group.id(added, added)]);
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.restart(0);
+    group.seats[1].wait_end();
+    wait_for("the leader to step down", || {
+        (!group.leads(added)).then_some(())
+    });
+    assert_eq!(value(&group, 0, "account"), VALUE);
 }
 
 /// etcd can move a directory to another history, and leaves `member/log-check` as it is.

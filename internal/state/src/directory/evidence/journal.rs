@@ -82,6 +82,8 @@ pub struct Journal {
     pub owner: Option<Owner>,
     pub is_outvoted: bool,
     pub is_replaced: bool,
+    /// The leader of a second cluster that stopped the member.
+    pub other_leader: Option<u64>,
     /// Whether an operator has confirmed that the database is lost, and that this WAL is the member's latest.
     pub is_approved: bool,
     /// The commit index of the leader that found entries missing.
