@@ -25,7 +25,7 @@ pub struct Setting {
 /// What a file says.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Settings {
-    /// Sorted by key; the last of a name counts.
+    /// The last of a name counts.
     pub known: Vec<Setting>,
     /// Keys that nothing reads.
     pub unknown: Vec<String>,
@@ -52,7 +52,10 @@ impl Settings {
     fn take(&mut self, block: &str, entries: Vec<(String, Value)>) -> Result<(), String> {
         // etcd converts the mapping to JSON first. That keeps only the last value of a key, even an empty one or a whole
         // block, and sorts the keys, which decides between spellings that differ in case.
-        for (key, value) in BTreeMap::from_iter(entries) {
+        // Varve's own keys keep every value, because some can be repeated.
+        let is_own = |key: &str| field(key).is_some_and(|(flag, _)| known::is_own(flag));
+        let (own, etcd): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| is_own(key));
+        for (key, value) in BTreeMap::from_iter(etcd).into_iter().chain(own) {
             let key = format!("{block}{key}");
             let Some((flag, kind)) = field(&key) else {
                 self.unknown.push(key);
