@@ -170,6 +170,9 @@ pub(super) fn create_with<T, E: From<StartError>>(
     let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join(MEMBER);
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
+    if place.has_only_journal(fs) {
+        fs.remove_dir_all(&member).map_err(unusable(&member))?;
+    }
     let staged = stage(&member)?;
     let staged_wal = match &place.wal_dir {
         None => staged.join(WAL),
@@ -184,9 +187,6 @@ pub(super) fn create_with<T, E: From<StartError>>(
         adopt(fs, &database, &initial, changes)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
         write_log(fs, &staged_wal, &snap, initial)?;
-        if place.has_only_journal(fs) {
-            fs.remove_dir_all(&member).map_err(unusable(&member))?;
-        }
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
         if let Some(wal) = &place.wal_dir {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
