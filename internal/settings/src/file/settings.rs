@@ -53,9 +53,12 @@ impl Settings {
         // etcd converts the mapping to JSON first. That keeps only the last value of a key, even an empty one or a whole
         // block, and sorts the keys, which decides between spellings that differ in case.
         // Varve's own keys keep every value, because some can be repeated.
-        let is_own = |key: &str| field(key).is_some_and(|(flag, _)| known::is_own(flag));
-        let (own, etcd): (Vec<_>, Vec<_>) = entries.into_iter().partition(|(key, _)| is_own(key));
-        for (key, value) in BTreeMap::from_iter(etcd).into_iter().chain(own) {
+        let is_etcds = |key: &str| {
+            field(&format!("{block}{key}")).is_some_and(|(flag, _)| !known::is_own(flag))
+        };
+        let (etcds, others): (Vec<_>, Vec<_>) =
+            entries.into_iter().partition(|(key, _)| is_etcds(key));
+        for (key, value) in others.into_iter().chain(BTreeMap::from_iter(etcds)) {
             let key = format!("{block}{key}");
             let Some((flag, kind)) = field(&key) else {
                 self.unknown.push(key);
