@@ -228,8 +228,10 @@ fn a_member_with_data_reports_that_its_founder_began_again() {
     assert_serves(&group, seat);
     group.seats[seat].kill();
     wipe(&mut group, 0);
-    start(&mut group, seat);
+    // The founder would refuse to start if the other member addressed it.
     start(&mut group, 0);
+    group.wait_healthy(0);
+    start(&mut group, seat);
     wait_logged(
         &group,
         seat,
