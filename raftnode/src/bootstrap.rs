@@ -370,6 +370,7 @@ pub fn open_filtered(
     };
     // A crash explains this tail, but so does a zeroed sector, and then its entries were acknowledged.
     if let Some(tail) = torn_tail.as_ref().filter(|tail| tail.has_commit)
+        && has_room_for_copy(fs, wal_dir, options)
         && let Err(error) = tail.save(fs)
     {
         tracing::warn!(%error, "failed to keep a copy of the torn end of the WAL");
@@ -503,4 +504,17 @@ fn initial_entries(members: &[Member]) -> Vec<Entry> {
             }
         })
         .collect()
+}
+
+/// etcd needs no space for such a tail, so its copy must leave plenty for the member.
+fn has_room_for_copy(fs: &DynFs, wal_dir: &Path, options: WalOptions) -> bool {
+    const SEGMENTS: u64 = 4;
+    let dir = fs.open(wal_dir, varve_vfs::OpenOptions::read_only());
+    let available = dir.and_then(|dir| varve_vfs::available_bytes(&*dir));
+    let is_short =
+        matches!(available, Ok(Some(bytes)) if bytes / SEGMENTS < options.segment_size_bytes);
+    if is_short {
+        tracing::warn!("the disk is too full to keep a copy of the torn end of the WAL");
+    }
+    !is_short
 }
