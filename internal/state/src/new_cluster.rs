@@ -170,7 +170,11 @@ pub(super) fn create_with<T, E: From<StartError>>(
     let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join(MEMBER);
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
+    // If the restore fails, the member must still know that it has peers.
+    let journal_path = DataDir::new(&place.data_dir, None).repair_journal();
+    let mut journal = None;
     if place.has_only_journal(fs) {
+        journal = Some(fs.read(&journal_path).map_err(unusable(&journal_path))?);
         fs.remove_dir_all(&member).map_err(unusable(&member))?;
     }
     let staged = stage(&member)?;
@@ -194,6 +198,14 @@ pub(super) fn create_with<T, E: From<StartError>>(
         Ok(output)
     })();
     if made.is_err() {
+        if let Some(journal) = journal
+            && durable::create_dir_all(&**fs, &member, DIR_MODE)
+                .and_then(|()| durable::write_file(&**fs, &journal_path, &journal, 0o600))
+                .is_err()
+        {
+            // The staged directory prevents a start instead.
+            return made;
+        }
         // The first error is the one that matters; what stays is removed by the next attempt.
         for staged in [&staged, &staged_wal] {
             drop(fs.remove_dir_all(staged));
