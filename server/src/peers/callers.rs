@@ -2,7 +2,7 @@
 //!
 //! A cluster keeps dialing a member that is down. For a member whose flags and files name no peer, those requests are
 //! the only sign that it has a cluster.
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use http::HeaderMap;
@@ -27,7 +27,8 @@ pub(crate) fn is_from_leader(message: &Message) -> bool {
 pub(crate) struct Heard {
     cluster_id: u64,
     pub(crate) peer_urls: BTreeSet<String>,
-    pub(crate) leaders: BTreeSet<u64>,
+    /// Their IDs and peer URLs.
+    pub(crate) leaders: BTreeMap<u64, Vec<String>>,
 }
 
 /// Shared by the peer listeners and the startup. It records nothing until [`listen`](Self::listen) names a cluster.
@@ -54,16 +55,19 @@ impl Callers {
             && cluster_id == Some(heard.cluster_id)
         {
             let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());
-            let urls = urls
+            let urls: Vec<_> = urls
                 .iter()
                 .flatten()
-                .take(MAX_CALLERS - heard.peer_urls.len());
-            heard.peer_urls.extend(urls.map(Url::to_string));
+                .take(MAX_CALLERS)
+                .map(Url::to_string)
+                .collect();
+            let room = MAX_CALLERS - heard.peer_urls.len();
+            heard.peer_urls.extend(urls.iter().take(room).cloned());
             if let Ok(message) = Message::decode(body)
                 && is_from_leader(&message)
                 && heard.leaders.len() < MAX_CALLERS
             {
-                heard.leaders.insert(message.from);
+                heard.leaders.insert(message.from, urls);
             }
         }
     }

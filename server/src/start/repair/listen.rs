@@ -10,7 +10,8 @@ use varve_state::directory::evidence::{Examination, Finding, Log, Restore};
 
 use super::Repair;
 use super::case::{Case, Listening};
-use super::survey::Network;
+use super::evidence::Match;
+use super::survey::{Network, Response};
 use crate::seeded::RecoveryBug;
 
 /// The election timeouts for which a restored member listens once it has heard from old members. They cover an election.
@@ -66,20 +67,36 @@ impl Repair<'_> {
         let Some(listening) = &mut case.listening else {
             return false;
         };
-        let heard = network.listen(listening.cluster_id);
+        let mut heard = network.listen(listening.cluster_id);
         if !std::mem::replace(&mut listening.has_begun, true) {
             return true;
         }
         let is_empty = case.found.local.has_no_data();
         let (members, known) = (case.found.members(), case.found.journal.other_leader);
-        let has_leader =
-            (heard.leaders.iter()).any(|id| known == Some(*id) || members.member(*id).is_none());
+        heard
+            .leaders
+            .retain(|id, _| known == Some(*id) || members.member(*id).is_none());
+        let mut has_leader = !heard.leaders.is_empty();
         let may_elect = !is_empty && !has_leader && !heard.peer_urls.is_empty();
         let timeout = self.config.election_timeout * if may_elect { ELECTION } else { 1 };
         if waited.saturating_sub(*listening.since.get_or_insert(waited)) < timeout {
             return true;
         }
         case.listening = None;
+        // Its own cluster can have a leader that was added or restored since, which only the logs show.
+        if has_leader && members.voters().count() > 1 {
+            let is_own = |response: &Response| match response {
+                Response::Running(leader) => leader.history.as_ref().is_some_and(|history| {
+                    matches!(
+                        case.compare(history),
+                        Match::Same | Match::Behind | Match::Purged
+                    )
+                }),
+                _ => false,
+            };
+            let urls: Vec<_> = heard.leaders.into_values().collect();
+            has_leader = !network.ask(&urls, case.found.commit).iter().all(is_own);
+        }
         // A restore is deliberate, so old members that cannot serve do not prevent it.
         if has_leader || is_empty && !heard.peer_urls.is_empty() {
             case.progress.is_contested = true;

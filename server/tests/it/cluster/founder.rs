@@ -22,6 +22,14 @@ fn grow(group: &mut Group, program: &Program) {
     }
 }
 
+fn join(group: &mut Group, via: usize) -> usize {
+    let seat = group.add_seat(binary());
+    group.seats[seat].flags = vec![format!("--join={}", group.seats[via].client_url())];
+    group.start(seat, &[seat], "new");
+    assert_eq!(value(group, seat, "account"), VALUE);
+    seat
+}
+
 /// Wipes the founder, and writes without it.
 fn lose_founder(group: &mut Group) {
     wipe(group, 0);
@@ -171,19 +179,32 @@ fn a_restored_founder_that_has_grown_again_stops_when_the_old_cluster_returns() 
     lose_founder(&mut group);
     // The record that this leaves must not prevent the restore.
     assert_refuses(&mut group, &[], HAS_OTHERS);
-    restore_founder(&group, &backup);
     signal_others(&group, Signal::STOP);
+    // Nor may a failed restore remove it.
+    let (mut bytes, corrupt) = (
+        std::fs::read(&backup).unwrap(),
+        backup.with_extension("bad"),
+    );
+    *bytes.last_mut().unwrap() ^= 1;
+    std::fs::write(&corrupt, bytes).unwrap();
+    assert!(!utl(
+        &["snapshot", "restore", corrupt.to_str().unwrap()],
+        &group.seats[0].data_dir
+    ));
+    assert_refuses(&mut group, &[], HAS_OTHERS);
+    restore_founder(&group, &backup);
     start_founder(&mut group, &[]);
-    let seat = group.add_seat(binary());
-    group.seats[seat].flags = vec![format!("--join={}", group.seats[0].client_url())];
-    group.start(seat, &[seat], "new");
-    assert_eq!(value(&group, seat, "account"), VALUE);
+    join(&mut group, 0);
+    join(&mut group, 0);
     signal_others(&group, Signal::CONT);
     assert!(!group.seats[0].wait_end().success());
     assert!(group.seats[0].output().contains("another leader"));
     assert_refuses(&mut group, &[], "a second cluster");
     group.seats[1].kill();
     group.seats[2].kill();
+    // Its own cluster now has a leader that it has never heard of.
+    let leader = join(&mut group, 3);
+    group.ctl_at_last(&[3, 4, leader], &["move-leader", &group.id(leader, leader)]);
     start_founder(&mut group, &[]);
     assert_eq!(value(&group, 0, "account"), VALUE);
 }
