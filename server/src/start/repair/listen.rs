@@ -5,7 +5,7 @@
 //! reaches it before that. Listening comes before the files are opened, so that a refusal leaves them as they are.
 use std::time::Duration;
 
-use varve_raftnode::membership::cluster_id;
+use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::evidence::{Examination, Finding, Log, Restore};
 
 use super::Repair;
@@ -83,16 +83,21 @@ impl Repair<'_> {
             return true;
         }
         case.listening = None;
-        // Its own cluster can have a leader that was added or restored since, which only the logs show.
+        // Its own cluster can have a leader that was added or restored since.
         if has_leader && members.voters().count() > 1 {
-            let is_own = |response: &Response| match response {
-                Response::Running(leader) => leader.history.as_ref().is_some_and(|history| {
-                    matches!(
-                        case.compare(history),
-                        Match::Same | Match::Behind | Match::Purged
-                    )
-                }),
-                _ => false,
+            let is_shared = |it: &Member| {
+                Some(it.id) != case.found.member_id() && members.member(it.id).is_some()
+            };
+            let is_own = |response: &Response| {
+                let Response::Running(leader) = response else {
+                    return false;
+                };
+                match leader.history.as_ref().map(|it| case.compare(it)) {
+                    Some(Match::Same | Match::Behind) => true,
+                    Some(Match::Different) => false,
+                    // A leader that began with a snapshot has no entry to compare. The running member checks its lineage.
+                    _ => leader.members.iter().any(is_shared),
+                }
             };
             let urls: Vec<_> = heard.leaders.into_values().collect();
             has_leader = !network.ask(&urls, case.found.commit).iter().all(is_own);
