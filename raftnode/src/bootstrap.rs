@@ -511,8 +511,8 @@ fn has_room_for_copy(fs: &DynFs, wal_dir: &Path, options: WalOptions) -> bool {
     const SEGMENTS: u64 = 4;
     let dir = fs.open(wal_dir, varve_vfs::OpenOptions::read_only());
     let available = dir.and_then(|dir| varve_vfs::available_bytes(&*dir));
-    let is_short =
-        matches!(available, Ok(Some(bytes)) if bytes / SEGMENTS < options.segment_size_bytes);
+    let available = available.ok().flatten().unwrap_or(u64::MAX);
+    let is_short = available / SEGMENTS < options.segment_size_bytes;
     if is_short {
         tracing::warn!("the disk is too full to keep a copy of the torn end of the WAL");
     }
