@@ -13,7 +13,7 @@
 //! A crash before the meta is durable leaves the old commit, after it the new one. When a write or sync
 //! fails, what is on disk is unknown: the engine keeps the error and refuses all further commits;
 //! snapshots go on reading the last commit it knows to be whole. A batch that is refused for its content
-//! ([`ErrorKind::Invalid`]) changes nothing and poisons nothing. A standalone engine and `reclaim` also survive a
+//! ([`ErrorKind::Invalid`]) changes nothing and poisons nothing. The engine also survives a
 //! [shortage](Error::is_shortage) that occurs before the meta is written. Only a standalone engine fails a commit
 //! because of its checksum file.
 use std::path::{Path, PathBuf};
@@ -504,10 +504,7 @@ impl Engine for BtreeEngine {
             return Ok(());
         }
         self.refuse_if_unusable(&writer)?;
-        let synced = self.sync_opened(&mut writer);
-        // No commit was in progress, so the call can be repeated in any mode.
-        writer.failure.take_if(|error| error.is_shortage());
-        synced
+        self.sync_opened(&mut writer)
     }
 
     fn prepare_reopening(&self) {

@@ -92,7 +92,7 @@ impl BtreeEngine {
         let synced = sync().map_err(|error| Error::io("sync", &self.path, error));
         match &synced {
             Ok(()) => writer.needs_sync = false,
-            Err(error) if is_standalone && error.is_shortage() => {}
+            Err(error) if error.is_shortage() => {}
             Err(error) => writer.failure = Some(error.clone()),
         }
         synced

@@ -54,8 +54,8 @@ impl BtreeEngine {
         self.cut(writer, partial.unwrap_or(room)).is_ok() && partial.is_some()
     }
 
-    /// Whether space that the file gives up may not come back. The program that has filled the disk would take it, and a
-    /// commit that lacks space is fatal unless the file is standalone.
+    /// Whether space that the file gives up may not come back. The program that has filled the disk would take it, and
+    /// only a standalone file has a reserve.
     pub(super) fn must_keep_space(&self) -> bool {
         self.registry.newest().pages.generations.is_none()
             && matches!(
@@ -73,10 +73,9 @@ impl BtreeEngine {
         self.file_len.store(len, Ordering::Relaxed);
         self.file.set_len(len).map_err(|e| {
             let error = Error::io("truncate", &self.path, e);
-            let is_standalone = self.registry.newest().pages.generations.is_some();
             match self.file.len() {
                 // The file is only longer than needed.
-                Ok(len) if is_standalone && error.is_shortage() => {
+                Ok(len) if error.is_shortage() => {
                     self.file_len.store(len, Ordering::Relaxed);
                 }
                 _ => writer.failure = Some(error.clone()),

@@ -1,6 +1,8 @@
 //! Putting a commit on disk.
+use std::sync::atomic::Ordering;
+
 use varve_backend::bbolt::{META_LEN, Meta, NO_FREELIST};
-use varve_backend::{Batch, Error, ErrorKind, Result, Stamp};
+use varve_backend::{Batch, ErrorKind, Result, Stamp};
 
 use super::{BtreeEngine, Writer};
 use crate::checksums::RunChecksum;
@@ -117,10 +119,9 @@ impl BtreeEngine {
         let space = (&mut writer.free, &writer.live);
         let mut tx = Tx::new(&state.pages, space, &self.options, request.rewrites, out);
         tx.page_limit = request.page_limit.unwrap_or(u64::MAX);
-        // A standalone file has no other member to fall back on, so its user retries.
         let is_standalone = state.pages.generations.is_some();
+        let len_before = self.file_len.load(Ordering::Relaxed);
         let is_reclaim = request.page_limit.is_some();
-        let is_retryable = |error: &Error| (is_standalone || is_reclaim) && error.is_shortage();
         let root = match tx.write_tree(state.meta.root, request.batch) {
             Ok(root) => root,
             Err(error) => {
@@ -128,8 +129,8 @@ impl BtreeEngine {
                 if is_storage_full(&error) && !request.rewrites.is_empty() {
                     return Ok(Outcome::NoSpace);
                 }
-                if is_retryable(&error) {
-                    self.discard_uncommitted(writer, &state)?;
+                if error.is_shortage() {
+                    self.discard_uncommitted(writer, &state, len_before)?;
                 } else if !matches!(error.kind(), ErrorKind::Invalid { .. }) {
                     writer.failure = Some(error.clone());
                 }
@@ -166,9 +167,9 @@ impl BtreeEngine {
             ))
         });
         let on_disk = match prepared {
-            Err(error) if is_retryable(&error) => {
+            Err(error) if error.is_shortage() => {
                 tx.abort();
-                self.discard_uncommitted(writer, &state)?;
+                self.discard_uncommitted(writer, &state, len_before)?;
                 return Err(error);
             }
             prepared => prepared.and_then(|(meta, log)| {
@@ -190,7 +191,15 @@ impl BtreeEngine {
     }
 
     /// Returns the space that a failed commit has taken at the end of the file. A smaller one may need it for its checksums.
-    fn discard_uncommitted(&self, writer: &mut Writer, state: &State) -> Result<()> {
+    fn discard_uncommitted(
+        &self,
+        writer: &mut Writer,
+        state: &State,
+        len_before: u64,
+    ) -> Result<()> {
+        if self.must_keep_space() {
+            return self.cut(writer, len_before);
+        }
         let pages = state.meta.high_water.max(writer.previous_high_water);
         self.cut(writer, pages * self.page_size)
     }

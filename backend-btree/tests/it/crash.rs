@@ -62,13 +62,14 @@ fn work(fs: &SimFs, options: &BtreeOptions) -> (usize, bool, Option<BtreeEngine>
     };
     let mut acknowledged = 0;
     for step in steps() {
-        let done = match step {
-            Step::Commit(batch) => db.commit(&batch).map(|()| acknowledged += 1),
-            Step::Reclaim => match db.reclaim() {
-                // Unless it struck a meta page or the truncation, a shortage leaves the engine usable.
-                Err(error) if error.is_shortage() => db.reclaim().map(drop),
-                reclaimed => reclaimed.map(drop),
-            },
+        let mut attempt = || match &step {
+            Step::Commit(batch) => db.commit(batch).map(|()| acknowledged += 1),
+            Step::Reclaim => db.reclaim().map(drop),
+        };
+        // Unless it struck a meta page, a shortage leaves the engine usable.
+        let done = match attempt() {
+            Err(error) if error.is_shortage() => attempt(),
+            done => done,
         };
         if done.is_err() {
             return (acknowledged, false, Some(db));
@@ -191,4 +192,37 @@ fn a_failed_operation_stops_all_commits_and_loses_none() {
         sync_ahead_bytes: 1024,
         ..small_pages()
     });
+}
+
+#[test]
+fn a_commit_that_lacks_space_can_be_retried_and_survives_a_crash_at_any_operation() {
+    let options = BtreeOptions {
+        sidecars: true,
+        ..small_pages()
+    };
+    let batches = || [revisions(0, 10, 40), revisions(10, 200, 200)];
+    let (states, batches) = (states(batches().into_iter()), batches());
+    for op in 0.. {
+        let fs = SimFs::new();
+        let db = BtreeEngine::open(fs.shared(), DB, options.clone()).unwrap();
+        db.commit(&batches[0]).unwrap();
+        fs.limit_space(Some(fs.used_bytes() + 4096));
+        fs.fail_at(fs.op_count() + op, Fault::Crash);
+        db.commit(&batches[1]).unwrap_err();
+        fs.limit_space(None);
+        let acknowledged = 1 + usize::from(db.commit(&batches[1]).is_ok());
+        for (image, how) in crash_images(&fs, 2) {
+            verify(
+                &image,
+                &options,
+                &states,
+                acknowledged,
+                &format!("operation {op}, {how}"),
+            );
+        }
+        if !fs.is_crashed() {
+            assert_eq!(acknowledged, 2);
+            break;
+        }
+    }
 }
