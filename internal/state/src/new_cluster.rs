@@ -68,12 +68,15 @@ impl MemberPlace {
         Self { data_dir, wal_dir }
     }
 
-    /// An empty member that refuses to start leaves the record of its peers, and may advise a restore.
-    fn has_only_journal(&self, fs: &DynFs) -> bool {
+    /// An empty member that refuses to start leaves the record of its peers, and may advise a restore. An interrupted
+    /// restore may have removed that record.
+    fn has_unused_member(&self, fs: &DynFs) -> bool {
         let dir = DataDir::new(&self.data_dir, None);
-        let names = fs.read_dir(&dir.member());
-        names.is_ok_and(|names| names.len() == 1)
-            && fs.exists(&dir.repair_journal()).unwrap_or(false)
+        match fs.read_dir(&dir.member()).as_deref() {
+            Ok([]) => fs.exists(&dir.staged()).unwrap_or(false),
+            Ok([_]) => fs.exists(&dir.repair_journal()).unwrap_or(false),
+            _ => false,
+        }
     }
 
     /// Refuses directories that hold something.
@@ -84,7 +87,7 @@ impl MemberPlace {
         let exists = |path| fs.exists(path).map_err(unusable(path));
         if exists(&self.data_dir)? {
             let names = fs.read_dir(&self.data_dir);
-            let is_leftover = |name| name == STAGED || name == MEMBER && self.has_only_journal(fs);
+            let is_leftover = |name| name == STAGED || name == MEMBER && self.has_unused_member(fs);
             if names.is_ok_and(|names| !names.into_iter().all(is_leftover)) {
                 let dir = self.data_dir.display();
                 let what = format!("data-dir \"{dir}\" not empty or could not be read");
@@ -170,18 +173,17 @@ pub(super) fn create_with<T, E: From<StartError>>(
     let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join(MEMBER);
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
-    // If the restore fails, the member must still know that it has peers.
-    let journal_path = DataDir::new(&place.data_dir, None).repair_journal();
-    let mut journal = None;
-    if place.has_only_journal(fs) {
-        journal = Some(fs.read(&journal_path).map_err(unusable(&journal_path))?);
-        fs.remove_dir_all(&member).map_err(unusable(&member))?;
-    }
-    let staged = stage(&member)?;
+    let replaces_member = place.has_unused_member(fs);
+    let staged = if replaces_member {
+        restage(fs, place.data_dir.join(STAGED))?
+    } else {
+        stage(&member)?
+    };
     let staged_wal = match &place.wal_dir {
         None => staged.join(WAL),
         Some(wal) => stage(wal)?,
     };
+    let mut guards_start = false;
     let made = (|| {
         let snap = staged.join(SNAP);
         fs.create_dir_all(&snap, DIR_MODE)
@@ -191,27 +193,36 @@ pub(super) fn create_with<T, E: From<StartError>>(
         adopt(fs, &database, &initial, changes)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
         write_log(fs, &staged_wal, &snap, initial)?;
+        if replaces_member {
+            // Until here, its record of the peers keeps the member from founding a cluster. Now the staged directory does.
+            fs.sync_dir(&place.data_dir)
+                .map_err(unusable(&place.data_dir))?;
+            guards_start = true;
+            fs.remove_dir_all(&member).map_err(unusable(&member))?;
+        }
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
         if let Some(wal) = &place.wal_dir {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
         }
         Ok(output)
     })();
-    if made.is_err() {
-        if let Some(journal) = journal
-            && durable::create_dir_all(&**fs, &member, DIR_MODE)
-                .and_then(|()| durable::write_file(&**fs, &journal_path, &journal, 0o600))
-                .is_err()
-        {
-            // The staged directory prevents a start instead.
-            return made;
-        }
+    if made.is_err() && !guards_start {
         // The first error is the one that matters; what stays is removed by the next attempt.
         for staged in [&staged, &staged_wal] {
             drop(fs.remove_dir_all(staged));
         }
     }
     made
+}
+
+/// [`durable::stage_dir`] for a destination that still exists.
+fn restage(fs: &DynFs, staged: PathBuf) -> Result<PathBuf, StartError> {
+    if fs.exists(&staged).map_err(unusable(&staged))? {
+        fs.remove_dir_all(&staged).map_err(unusable(&staged))?;
+    }
+    fs.create_dir_all(&staged, DIR_MODE)
+        .map_err(unusable(&staged))?;
+    Ok(staged)
 }
 
 /// Keeps a concurrent restore from deleting this one's staging directory as a leftover. Returns `None` on a file

@@ -192,3 +192,39 @@ fn a_restore_defragments_a_thin_snapshot() {
     let bytes = restored.sizes().total_bytes;
     assert!(bytes < 1000 / 7 * 4096 * 11 / 10, "{bytes}");
 }
+
+#[test]
+fn an_interrupted_restore_never_leaves_a_former_member_empty() {
+    let dir = DataDir::new("/data".as_ref(), None);
+    let former_member = || {
+        let fs = disk();
+        durable::create_dir_all(&*fs.shared(), &dir.member(), DIR_MODE).unwrap();
+        durable::write_file(&*fs.shared(), &dir.repair_journal(), b"peers", 0o600).unwrap();
+        fs
+    };
+    let fs = former_member();
+    fs.limit_space(Some(fs.used_bytes() + 20_000));
+    restore(&fs, None).unwrap_err();
+    assert_eq!(fs.shared().read(&dir.repair_journal()).unwrap(), b"peers");
+
+    let healthy = former_member();
+    let first = healthy.op_count();
+    restore(&healthy, None).unwrap();
+    for op in first..healthy.op_count() {
+        for fault in [Fault::Crash, Fault::Enospc] {
+            let (fs, what) = (former_member(), format!("{fault:?} at operation {op}"));
+            fs.fail_at(op, fault);
+            drop(restore(&fs, None));
+            let image = fs.crash_image(CrashRule::Subset, op);
+            let exists = |path: &Path| image.shared().exists(path).unwrap();
+            if !exists(&dir.wal) {
+                assert!(
+                    exists(&dir.repair_journal()) || exists(&dir.staged()),
+                    "{what}"
+                );
+                restore(&image, None).expect(&what);
+            }
+            check_member(&image, "/data/member/wal", &what);
+        }
+    }
+}
