@@ -5,7 +5,7 @@ use varve_machine::apply::conf_change::{has_listed, promoted};
 use varve_machine::apply::reconcile::Records;
 use varve_machine::apply::stored_cluster::Rows;
 use varve_mvcc::schema;
-use varve_proto::raftpb::{Entry, EntryType};
+use varve_proto::raftpb::{Entry, EntryType, Snapshot};
 use varve_raftnode::Bootstrapped;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
@@ -53,7 +53,11 @@ pub fn open_wal(
 
 /// The v2 store of the Raft snapshot that the log starts from.
 pub fn v2_store(boot: &Bootstrapped) -> Result<V2Store, StartError> {
-    let data = boot.snapshot.as_ref().and_then(|s| s.data.as_ref());
+    v2_store_of(boot.snapshot.as_ref())
+}
+
+pub(crate) fn v2_store_of(snapshot: Option<&Snapshot>) -> Result<V2Store, StartError> {
+    let data = snapshot.and_then(|s| s.data.as_ref());
     match data.filter(|d| !d.is_empty()) {
         Some(json) => V2Store::from_json(json).map_err(|e| {
             StartError::Other(format!(

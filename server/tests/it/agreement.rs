@@ -291,6 +291,21 @@ fn all_keep_the_intact_entries_of_a_shortened_wal() {
 }
 
 #[test]
+fn all_keep_the_v2_keys_of_a_snapshot_whose_wal_record_is_lost() {
+    require_varve();
+    let scratch = scratch();
+    let mut member = Member::new(scratch.path()).in_etcds_file();
+    member.flags.push("--enable-v2".to_owned());
+    write_history(&member);
+    let segment = member.data_dir.join(SEGMENT);
+    let file = File::options().write(true).open(&segment).unwrap();
+    file.set_len(record_of(&segment, 2).offset).unwrap();
+    let data = agreed_data(&member, true).unwrap();
+    assert_eq!(data.v3.len(), 3 * KEYS_PER_RUN);
+    assert!(data.v2.len() >= KEYS_PER_RUN, "{:?}", data.v2);
+}
+
+#[test]
 fn all_reject_committed_entries_after_a_zeroed_sector() {
     check(WalDamage::Hole);
 }

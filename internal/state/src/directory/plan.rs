@@ -109,7 +109,8 @@ impl Plan {
         let mut rows = Rows::of_snapshot(&*engine.snapshot()?)?;
         (rows.cluster.cluster_id, rows.cluster.local_id) = (boot.cluster_id, boot.node_id);
         let mut seems_unrelated = base::has_unlogged_keys(&*engine, &boot, applied)?;
-        let skipped = base::start_at_database(&mut boot, database, &rows, applied, applied_term)?;
+        let skipped =
+            base::start_at_database(&mut boot, dir, database, &rows, applied, applied_term)?;
 
         // etcd 3.4 commits rows without the index, so they can be ahead of it.
         let known_members = (rows.cluster.members().map(|member| member.id))

@@ -1,4 +1,5 @@
 //! Moves the start of the replay forward, in memory, if the Raft snapshot on disk is missing or unusable.
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use varve_backend::{Backend, BackendOptions, Direction, Engine, KeyRange, MemoryEngine};
@@ -11,14 +12,16 @@ use varve_mvcc::schema;
 use varve_proto::raftpb::{Entry, Snapshot, SnapshotMetadata};
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Cluster;
+use varve_snap::Snapshotter;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 use varve_wal::outline::{FIRST_TERM, Outline};
 
 use crate::database::Database;
+use crate::directory::evidence::snapshot_files;
 use crate::directory::layout::DataDir;
 use crate::directory::replay::offline::{apply_entries, offline_applier, open_store};
-use crate::stored_log::v2_store;
+use crate::stored_log::{v2_store, v2_store_of};
 
 /// What [`start_at_database`] found in the part of the log that it skipped.
 #[derive(Default)]
@@ -54,6 +57,7 @@ pub(super) fn start_after_restore(
 /// restored database.
 pub(super) fn start_at_database(
     boot: &mut Bootstrapped,
+    dir: &DataDir,
     database: &Database,
     rows: &Rows,
     index: u64,
@@ -86,7 +90,11 @@ pub(super) fn start_at_database(
         boot.commit_index()
     };
     entries.retain(|entry| entry.index <= last);
-    let v2 = with_members(replay_v2(v2, &entries, records, database)?, &rows.cluster)?;
+    let v2 = match unrecorded_v2(&database.fs, dir, last + 1..=index, boot.node_id)? {
+        Some(newer) => newer,
+        None => replay_v2(v2, &entries, records, database)?,
+    };
+    let v2 = with_members(v2, &rows.cluster)?;
 
     let (conf_state, data) = (conf_state(&rows.cluster), v2.to_json().into());
     if is_shortened {
@@ -106,6 +114,31 @@ pub(super) fn start_at_database(
         shortened_to: is_shortened.then_some(last),
         had_other_voters,
     })
+}
+
+/// The v2 store of this member's newest intact `.snap` file within `lost`, the applied entries that the WAL lacks. The
+/// WAL has lost the record of such a snapshot with them.
+fn unrecorded_v2(
+    fs: &DynFs,
+    dir: &DataDir,
+    lost: RangeInclusive<u64>,
+    member: u64,
+) -> Result<Option<V2Store>, StartError> {
+    let snapshotter = Snapshotter::new(fs.clone(), &dir.snap);
+    let mut names = snapshot_files(fs, dir)?;
+    names.retain(|name| lost.contains(&name.index));
+    names.sort_by_key(|name| name.index);
+    for name in names.iter().rev() {
+        let snapshot = match snapshotter.read(&dir.snap.join(name.to_string())) {
+            Err(error) if error.is_corruption() => continue,
+            read => read.map_err(varve_raftnode::Error::from)?,
+        };
+        let members = &snapshot.metadata.conf_state;
+        if members.voters.contains(&member) || members.learners.contains(&member) {
+            return v2_store_of(Some(&snapshot)).map(Some);
+        }
+    }
+    Ok(None)
 }
 
 /// The v2 store is not in the database, so skipped entries must still reach it. The state machine applies them, because
