@@ -54,6 +54,12 @@ macro_rules! if_unmounted {
     };
 }
 
+macro_rules! if_duplicate {
+    () => {
+        "If a running member already has its name, stop this one, and do not remove that member. "
+    };
+}
+
 macro_rules! databases_differ {
     () => {
         "this member's database is corrupt, and the members' intact data differs. Keep all data directories, and compare the \
@@ -180,7 +186,12 @@ pub const RESTORED_DATABASE: &str = "this member was restored, but its database 
     and restore the result on all members";
 pub const CLEAR_WAL: &str = "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to \
     member/wal, move the data directory aside too, and repeat the restore (varveutl snapshot restore)";
-pub const NO_DATA: &str = concat!(if_unmounted!(), "If its data is lost, ", replace!());
+pub const NO_DATA: &str = concat!(
+    if_unmounted!(),
+    if_duplicate!(),
+    "If its data is lost, ",
+    replace!()
+);
 pub const EMPTY_FOUNDER: &str = concat!(
     if_unmounted!(),
     "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
@@ -205,6 +216,7 @@ pub const OTHER_LEADER: &str = concat!(
 );
 pub const HAS_RUN: &str = concat!(
     if_unmounted!(),
+    if_duplicate!(),
     "If its data is lost and the other members have a quorum, restart it with --auto-rejoin, or ",
     replace!(),
     ". ",
