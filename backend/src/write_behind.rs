@@ -30,9 +30,9 @@
 //! ([`Backend::failure`]): nothing is committed any more and everybody who waits gets the error (`owner`
 //! says which errors these are). Views keep working on memory and the last snapshot, so that a server can
 //! say why it stops. It is expected to stop: what is written from then on stays in memory only.
-//! [`Backend::tolerate_shortages`] exempts a lack of disk space or file descriptors.
+//! [`Backend::tolerate_shortages`] and `deferral` exempt a lack of disk space or file descriptors.
 use std::fmt;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
@@ -43,6 +43,7 @@ use crate::stamp::DeferredStamp;
 use crate::{Engine, Error, ErrorKind, Export, Reclaimed, Result, ScrubPosition, Sizes, Snapshot};
 
 mod committer;
+mod deferral;
 mod guard;
 mod layer;
 mod limit;
@@ -281,6 +282,8 @@ struct Shared {
     limit: Limit,
     on_durable: Mutex<Vec<DurableCallback>>,
     on_shortage: OnceLock<OnShortage>,
+    /// Set by [`Backend::defer_commits_on_shortage`].
+    defers: AtomicBool,
 }
 
 impl Backend {
@@ -312,6 +315,7 @@ impl Backend {
             limit: Limit::default(),
             on_durable: Mutex::new(Vec::new()),
             on_shortage: OnceLock::new(),
+            defers: AtomicBool::new(false),
         });
         let thread = if manual {
             None

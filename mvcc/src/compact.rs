@@ -136,7 +136,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
             let is_last = rows.is_last;
             if done && !is_last {
                 // The next round's rows lie between these, which one batch handles slowly.
-                core.backend.force_commit()?;
+                core.backend.commit_or_defer()?;
                 run.deleted += rows.deleted;
                 let dead = DeadRows::default();
                 run.phase = Phase::Index { dead };
@@ -151,7 +151,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
             is_deleting,
         });
     }
-    core.backend.force_commit()?;
+    core.backend.commit_or_defer()?;
     let run = running.take().expect("a step of it was just done");
     let (deleted, hash) = match run.phase {
         Phase::Rows(rows) => (

@@ -189,7 +189,7 @@ impl CompactionHasher {
 
 /// The hash of every bucket, without the numbers that differ between equal members. Commits first.
 pub(crate) fn hash_all(backend: &Backend) -> Result<u32> {
-    backend.force_commit()?;
+    backend.commit_or_defer()?;
     let view = backend.view();
     let mut hash = 0;
     for bucket in schema::ALL_BUCKETS {

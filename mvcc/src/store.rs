@@ -384,14 +384,12 @@ impl Store {
         let core = self.core();
         let writer = core.writer.lock();
         core.publish_ahead(&writer);
-        core.backend.force_commit()?;
+        let image = core.backend.export_all()?;
+        // The writer stays locked, because a view also sees later updates of the consistent index.
         let view = core.backend.view();
-        let image = core.backend.export()?;
-        let revision = writer.revision;
-        drop(writer);
         Ok(StoreExport {
             image,
-            revision,
+            revision: writer.revision,
             consistent_index: schema::consistent_index(&view)?,
             term: schema::term(&view)?,
         })

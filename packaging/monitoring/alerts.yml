@@ -119,6 +119,12 @@ groups:
         annotations:
           summary: "A peer of {{ $labels.instance }} has different data"
           action: "Run varvectl doctor, and replace the member that it names."
+      - alert: VarveCommitsDeferred
+        expr: varve_backend_commits_deferred > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot write its database, and will stop"
+          action: "Free disk space, or file descriptors if the log names them. Delete nothing in the data directory."
       - alert: VarveDerivedFileFailed
         expr: varve_derived_file_failed > 0
         for: 5m

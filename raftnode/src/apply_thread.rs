@@ -184,10 +184,13 @@ impl ApplyWork {
         self.published.withheld.store(withheld, Ordering::Relaxed);
         self.published.applied.advance(last.index);
         let since = last.index - self.snapshot_index;
+        // Each retry waits for one more entry than the last.
+        let is_retry_due =
+            (1..=since).contains(&self.published.postponed_snapshots.load(Ordering::Relaxed));
         // During a replay, the state is ahead of the entry, so a snapshot would mix two positions.
         let is_due = since > 0
-            && last.index >= self.state_machine.first_snapshot_index()
-            && (since > self.snapshot_count || self.state_machine.wants_snapshot());
+            && (since > self.snapshot_count || is_retry_due || self.state_machine.wants_snapshot())
+            && last.index >= self.state_machine.first_snapshot_index();
         // Only a restore writes a snapshot in the first term, which is how recovery recognizes one.
         if last.term > 1 && is_due {
             self.start_snapshot(last.index, last.term)?;

@@ -63,7 +63,7 @@ pub use replica::{
 pub use request_id::RequestIds;
 pub use state_machine::{
     CommitLimit, DiskState, Fatal, Mitigation, NoPeers, Observer, PendingSnapshot, Reconfigure,
-    SnapshotWrite, StateExport, StateMachine, Transport, WalWrite,
+    SnapshotPostponed, SnapshotWrite, StateExport, StateMachine, Transport, WalWrite,
 };
 pub use status::{DEFAULT_LEADER_PRIORITY, Published, Status};
 pub use stepper::{Role, Stepper};

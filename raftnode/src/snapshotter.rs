@@ -3,11 +3,14 @@
 //! # Failure model
 //! The steps are ordered so that a crash between any two leaves a directory that boots: the state
 //! itself is durable first, then the `.snap` file, then the WAL record that makes it count, and only
-//! then, when the raft thread has given up that part of the log, segments are released.
+//! then, when the raft thread has given up that part of the log, segments are released. A lack of
+//! space in the first two steps only postpones the snapshot.
 mod pacer;
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
 
 use varve_proto::raftpb::Snapshot;
@@ -17,7 +20,7 @@ use varve_vfs::DynFs;
 use crate::event::Event;
 use crate::log_writer::LogWriter;
 use crate::mailbox::{Mailbox, Outside};
-use crate::state_machine::{Fatal, SnapshotWrite};
+use crate::state_machine::{Fatal, SnapshotPostponed, SnapshotWrite};
 use crate::status::Published;
 use pacer::Pacer;
 
@@ -85,10 +88,11 @@ impl SnapshotThread {
                     snapshot,
                     make_durable,
                     when_saved,
-                } => {
-                    make_durable()?;
-                    self.save(snapshot, when_saved)?;
-                }
+                } => match make_durable() {
+                    Ok(()) => self.save(snapshot, when_saved)?,
+                    Err(error) if error.is::<SnapshotPostponed>() => self.postpone(&*error),
+                    Err(error) => return Err(error),
+                },
                 Job::Release { index } => {
                     self.writer.release_to(index)?;
                     released = true;
@@ -110,7 +114,16 @@ impl SnapshotThread {
         let start = Instant::now();
         let encoded = EncodedSnapshot::new(&snapshot);
         let encode = start.elapsed();
-        self.snapshotter.save_encoded(&encoded)?;
+        match self.snapshotter.save_encoded(&encoded) {
+            Err(varve_snap::Error::Io { source, .. }) if is_shortage(&source) => {
+                self.postpone(&source);
+                return Ok(());
+            }
+            saved => saved?,
+        };
+        self.published
+            .postponed_snapshots
+            .store(0, Ordering::Relaxed);
         let write = SnapshotWrite {
             encode,
             write: start.elapsed().saturating_sub(encode),
@@ -129,6 +142,17 @@ impl SnapshotThread {
         Ok(())
     }
 
+    fn postpone(&self, error: &dyn std::error::Error) {
+        if self
+            .published
+            .postponed_snapshots
+            .fetch_add(1, Ordering::Relaxed)
+            == 0
+        {
+            tracing::warn!(%error, "failed to save a Raft snapshot; keeping the WAL and retrying");
+        }
+    }
+
     /// Returns the number of segments that it removed.
     fn purge(&self, limit: usize) -> Result<usize, Fatal> {
         if self.max_wals == 0 {
@@ -136,4 +160,9 @@ impl SnapshotThread {
         }
         Ok(varve_wal::purge_at_most(&self.fs, &self.wal_dir, self.max_wals, limit)?.len())
     }
+}
+
+fn is_shortage(error: &io::Error) -> bool {
+    use io::ErrorKind::{QuotaExceeded, StorageFull};
+    matches!(error.kind(), StorageFull | QuotaExceeded) || varve_vfs::is_out_of_descriptors(error)
 }

@@ -110,6 +110,12 @@ impl std::fmt::Debug for StateExport {
     }
 }
 
+/// Returned by [`PendingSnapshot::make_durable`] to keep the log, and take the snapshot again after a later entry.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("the state cannot be made durable yet")]
+pub struct SnapshotPostponed;
+
 /// A snapshot that is being taken.
 pub struct PendingSnapshot {
     /// The payload of the `.snap` file.

@@ -28,6 +28,8 @@ pub struct Published {
     pub(crate) applied_term: AtomicU64,
     /// The last applied entry that must not be sent to other members.
     pub(crate) withheld: AtomicU64,
+    /// The snapshots that lacked space since the last one was saved.
+    pub(crate) postponed_snapshots: AtomicU64,
     pub(crate) term: AtomicU64,
     pub(crate) commit: AtomicU64,
     pub(crate) log_bytes: AtomicU64,
@@ -80,6 +82,7 @@ impl Published {
             quorum_at: AtomicU64::default(),
             transfer_term: AtomicU64::default(),
             applied_term: AtomicU64::default(),
+            postponed_snapshots: AtomicU64::new(0),
             withheld: AtomicU64::default(),
             term: AtomicU64::default(),
             commit: AtomicU64::default(),

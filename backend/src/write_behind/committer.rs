@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::MutexGuard;
 
+use super::deferral::pause_after;
 use super::{BACKPRESSURE_FACTOR, CommitStats, Frozen, Layer, Published, Queue, Shared, Writer};
 use crate::run::BYTES_PER_PACKED_ROW;
 use crate::stamp::DeferredStamp;
@@ -54,7 +55,17 @@ impl Shared {
         let mut trim = None;
         while !queue.stop {
             if queue.failure.is_some() || queue.attempts.is_paused() {
-                self.wake.wait(&mut queue);
+                match queue.attempts.retry_at.filter(|_| queue.failure.is_none()) {
+                    None => self.wake.wait(&mut queue),
+                    Some(due) if Instant::now() < due && !self.exceeds_memory(&queue) => {
+                        self.wake.wait_until(&mut queue, due);
+                    }
+                    Some(_) => {
+                        // Later deletions can make the batch fit.
+                        MutexGuard::unlocked(&mut queue, || self.freeze_now());
+                        queue.attempts.request();
+                    }
+                }
                 continue;
             }
             if self.committable(&queue) > 0 {
@@ -220,13 +231,22 @@ impl Shared {
     }
 
     fn is_full(&self, queue: &Queue) -> bool {
-        let options = &self.options;
-        let (ops, bytes) = self.backlog(queue);
-        let max_bytes = options.batch_bytes.saturating_mul(BACKPRESSURE_FACTOR);
         if self.committable(queue) < queue.frozen.len() {
-            return bytes.saturating_add(ops.saturating_mul(BYTES_PER_OP)) > max_bytes;
+            return self.exceeds_memory(queue);
         }
-        ops > options.batch_limit.saturating_mul(BACKPRESSURE_FACTOR) || bytes > max_bytes
+        let (ops, bytes) = self.backlog(queue);
+        ops > self.options.batch_limit.saturating_mul(BACKPRESSURE_FACTOR)
+            || bytes > self.max_bytes()
+    }
+
+    /// The only limit on batches that cannot be committed yet.
+    fn exceeds_memory(&self, queue: &Queue) -> bool {
+        let (ops, bytes) = self.backlog(queue);
+        bytes.saturating_add(ops.saturating_mul(BYTES_PER_OP)) > self.max_bytes()
+    }
+
+    fn max_bytes(&self) -> usize {
+        self.options.batch_bytes.saturating_mul(BACKPRESSURE_FACTOR)
     }
 
     /// Waits until less than the backpressure limit is frozen.
@@ -261,7 +281,7 @@ impl Shared {
         let Some(generation) = work.last().map(|newest| newest.generation) else {
             return Ok(false);
         };
-        let mut batch = Batch::new();
+        let (attempted_at, mut batch) = (Instant::now(), Batch::new());
         for frozen in &work {
             frozen.layer.append_to(&mut batch);
         }
@@ -284,10 +304,18 @@ impl Shared {
         #[cfg(feature = "failpoints")]
         fail::fail_point!("afterCommit");
         let duration = began.elapsed();
+        if outcome.as_ref().is_err_and(|error| self.defers(error)) {
+            self.merge_frozen(&work, &batch);
+        }
+        let may_defer =
+            |error: &Error| self.defers(error) && !self.exceeds_memory(&self.queue.lock());
         let snapshot = match outcome.and_then(|()| engine.snapshot()) {
             Ok(snapshot) => snapshot,
-            Err(error) if self.tolerates(&error) => {
-                self.queue.lock().attempts.stall = Some((attempt, error.clone()));
+            Err(error) if self.tolerates(&error) || may_defer(&error) => {
+                let retry_at = Instant::now() + pause_after(attempted_at.elapsed());
+                let attempts = &mut self.queue.lock().attempts;
+                attempts.stall = Some((attempt, error.clone()));
+                attempts.retry_at = self.defers(&error).then_some(retry_at);
                 self.done.notify_all();
                 return Err(error);
             }

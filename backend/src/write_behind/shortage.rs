@@ -3,6 +3,7 @@
 //! The backend is *stalled* from such a failure until a commit succeeds. Its batches stay in memory, and the committer
 //! makes one more attempt for each [`Backend::force_commit`].
 use std::sync::Arc;
+use std::time::Instant;
 
 use super::{Backend, Shared};
 use crate::{Batch, Engine, Error, Result};
@@ -18,6 +19,8 @@ pub(super) struct Attempts {
     requested: u64,
     /// The last attempt and its error, while the backend is stalled.
     pub stall: Option<(u64, Error)>,
+    /// When the committer retries without a request, if commits are deferred.
+    pub retry_at: Option<Instant>,
 }
 
 impl Attempts {

@@ -6,6 +6,7 @@
 mod commit_limit;
 #[cfg(feature = "conformance")]
 mod conformance;
+mod deferral;
 mod failing;
 #[cfg(feature = "conformance")]
 mod log_engine;

@@ -74,7 +74,7 @@ impl Counter<'_> {
         if self.is_full() {
             self.copies.bytes = 0;
             // This commit only saves space. The one that ends the compaction reports any failure.
-            drop(backend.force_commit());
+            drop(backend.commit_or_defer());
         }
     }
 }

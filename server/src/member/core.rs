@@ -366,9 +366,7 @@ impl Core {
 
     /// A bbolt-format image of everything applied up to now.
     pub(crate) fn backend_export(&self) -> Result<Box<dyn Export>, Status> {
-        let backend = self.parts.store.backend();
-        backend.force_commit()?;
-        Ok(backend.export()?)
+        Ok(self.parts.store.backend().export_all()?)
     }
 
     /// Completes when the server begins to stop: for streams that no client ends. Duties need not know.

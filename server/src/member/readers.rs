@@ -190,6 +190,11 @@ impl Readers {
         held.scan(|(), proceed| store.hash_kv_while(revision, proceed))
     }
 
+    /// Revokes all snapshots, because a commit has lacked space.
+    pub(crate) fn make_room(&self) {
+        self.revoke(Yielded::Disk, |_| true);
+    }
+
     /// Revokes all snapshots, and rejects new ones until the result is dropped.
     pub(crate) fn exclude(&self) -> Exclusion<'_> {
         self.state.lock().defragmentations += 1;

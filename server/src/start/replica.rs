@@ -94,7 +94,9 @@ impl Stored {
             database.discard_replaced();
         }
         let stored_index = consistent_index(&*engine)?;
-        let store = Store::open(Backend::open(engine, backend)?, options)?;
+        let backend = Backend::open(engine, backend)?;
+        backend.defer_commits_on_shortage();
+        let store = Store::open(backend, options)?;
         varve_state::database::init_auth_revision(&store)?;
         if database.kind == EngineKind::Btree && stored_index > 0 {
             // Checksums that this start computed are stored only by a commit. Without one, a restart would compute them
@@ -105,7 +107,7 @@ impl Stored {
             txn.end();
         }
         // As in etcd, a running member's file has every bucket, which tools that read it rely on.
-        store.backend().force_commit()?;
+        store.backend().commit_or_defer()?;
         if stored_index < durable_index {
             // The next start must not look for the received file again.
             let mut txn = store.write();

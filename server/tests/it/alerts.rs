@@ -24,7 +24,7 @@ type Series = (&'static str, fn(u64) -> u64);
 const ABSENT: u64 = u64::MAX;
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 33] = [
+const SERIES: [Series; 34] = [
     // Scrapes fail during a restart in minute 10, and from minute 20 to 99. In minute 150, the pod is deleted.
     ("up{job=\"pods\",instance=\"a\"}", |minute| match minute {
         10 | 20..100 => 0,
@@ -121,6 +121,9 @@ const SERIES: [Series; 33] = [
     ("varve_derived_file_failed{file=\"times\"}", |minute| {
         u64::from((20..30).contains(&minute))
     }),
+    ("varve_backend_commits_deferred", |minute| {
+        u64::from((20..30).contains(&minute))
+    }),
     ("varve_scrub_passes_total", uptime),
     ("etcd_disk_wal_write_bytes_total", |minute| {
         4096 * uptime(minute)
@@ -138,7 +141,8 @@ const SERIES: [Series; 33] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 18] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 19] = [
+    ("VarveCommitsDeferred", &[21, 29], &[19, 31]),
     ("VarveDerivedFileFailed", &[27], &[19, 22, 31]),
     (
         "VarveMemberDown",

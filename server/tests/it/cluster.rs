@@ -19,6 +19,7 @@ mod engines;
 mod failover;
 mod faults;
 mod founder;
+mod full_disk;
 mod given_up;
 pub(crate) mod group;
 mod in_turn;

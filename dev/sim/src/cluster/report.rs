@@ -71,6 +71,8 @@ stats! {
     rejoins: "rejoins",
     /// Leadership transfers after which a lease kept its remaining time.
     lease_handovers: "lease handovers",
+    /// Commits that lacked space, and left their member running.
+    deferred_commits: "deferred commits",
     /// Crashes of members that had applied unsynced entries.
     crashes_ahead_of_wal: "crashes ahead of the WAL",
     /// Operations that a serving learner completed.

@@ -54,6 +54,7 @@ fn faults_violate_nothing_and_reach_every_part() {
         (stats.descheduled, SEEDS / 10),
         (stats.crashes, SEEDS),
         (stats.disk_failures, SEEDS / 2),
+        (stats.deferred_commits, SEEDS / 20),
         (stats.bad_pages, SEEDS / 4),
         (stats.restarts, SEEDS / 20),
         (stats.learner_operations, SEEDS / 4),

@@ -8,7 +8,9 @@ use varve_backend::{Backend, ErrorKind};
 use varve_mvcc::{Store, WriteTxn};
 use varve_proto::raftpb::{ConfChangeSingle, Entry, EntryType, Snapshot};
 use varve_raftnode::membership::MembershipChange;
-use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
+use varve_raftnode::{
+    CommitLimit, Fatal, PendingSnapshot, Reconfigure, SnapshotPostponed, StateExport, StateMachine,
+};
 
 use super::alarm::Alarms;
 use super::batches::Batches;
@@ -271,6 +273,10 @@ impl StateMachine for Applier {
     }
 
     fn first_snapshot_index(&self) -> u64 {
+        // It would be postponed, so this saves encoding the v2 store.
+        if self.parts.store.backend().deferred_by().is_some() {
+            return u64::MAX;
+        }
         self.snapshot_from.max(self.parts.durable_index)
     }
 
@@ -290,10 +296,13 @@ impl StateMachine for Applier {
             make_durable: if self.parts.seeded.releases_early() {
                 Box::new(|| Ok(()))
             } else {
-                Box::new(move || match backend.force_commit() {
+                Box::new(move || match backend.commit_or_defer() {
                     // A newer database, which is already durable, has arrived from the leader.
                     Err(error) if matches!(error.kind(), ErrorKind::Superseded) => Ok(()),
-                    result => Ok(result?),
+                    Err(error) => Err(error.into()),
+                    // The WAL has the only durable copy of deferred writes.
+                    Ok(false) => Err(SnapshotPostponed.into()),
+                    Ok(true) => Ok(()),
                 })
             },
             when_saved: Box::new(move || stored_versions::lower(&store, &cluster, compat)),

@@ -93,8 +93,9 @@ pub(super) fn lower(
         }
     }
     guard.end();
-    backend.force_commit()?;
-    if let Some(agreed) = agreed {
+    if backend.commit_or_defer()?
+        && let Some(agreed) = agreed
+    {
         tracing::info!(
             cluster_version = agreed,
             "updated the storage version; this member can now be restarted with the downgrade target version"

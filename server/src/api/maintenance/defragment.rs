@@ -74,13 +74,20 @@ pub(in crate::api) async fn defragment(core: &Arc<Core>) -> Result<EncodedMessag
 
 /// While readers pin space, calls `wait`, which returns whether to try again.
 fn reclaim(backend: &Backend, mut wait: impl FnMut() -> bool) -> Result<Reclaimed, Status> {
+    let run = || {
+        if !backend.commit_or_defer()? {
+            // This can make room for the deferred writes.
+            backend.reclaim()?;
+            backend.force_commit()?;
+        }
+        backend.reclaim()
+    };
     let attempt = || {
-        backend.reclaim().map_err(|error| match backend.failure() {
+        run().map_err(|error| match backend.failure() {
             Some(_) => error.into(),
             None => Status::unknown(format!("failed to defragment the database: {error}")),
         })
     };
-    backend.force_commit()?;
     let mut reclaimed = attempt()?;
     loop {
         let pinned = backend.engine().pinned_bytes();

@@ -50,6 +50,7 @@ pub(crate) struct Faults {
     disk_state: IntGauge,
     pub(crate) flags_lack_peers: IntGauge,
     derived_files: IntGaugeVec,
+    commits_deferred: IntGauge,
     pub(crate) scrub_passes: IntCounter,
     pub(crate) scrub_deadline: IntGauge,
     pub(crate) hash_mismatch: IntGauge,
@@ -78,6 +79,7 @@ impl Faults {
             flags_lack_peers: r.gauge("varve_server_flags_lack_peers", "Whether neither --join nor --initial-cluster names another member of the cluster."),
             disk_state: r.gauge("varve_disk_state", "The WAL disk compared with the peers': 0 healthy, 1 slow, 2 stuck and shedding clients."),
             derived_files: r.gauges("varve_derived_file_failed", "Whether the member runs without a file that it failed to write.", &["file"]),
+            commits_deferred: r.gauge("varve_backend_commits_deferred", "Whether recent writes are only in the WAL and in memory, for lack of space or descriptors."),
             scrub_passes: r.counter("varve_scrub_passes_total", "Completed passes of the background scrub."),
             scrub_deadline: r.gauge("varve_scrub_deadline_timestamp_seconds", "When the next scrub pass should have ended; 0 if the scrub is off."),
             hash_mismatch: r.gauge("varve_hash_mismatch", "Whether a peer's data differed when it was last compared."),
@@ -106,6 +108,20 @@ impl Faults {
             _ => {}
         }
         gauge.set(error.is_some().into());
+    }
+
+    /// Only changes are logged.
+    pub(crate) fn set_commits_deferred(&self, error: Option<&varve_backend::Error>) {
+        match (error, self.commits_deferred.get()) {
+            (Some(error), 0) => tracing::error!(
+                %error,
+                advice = "free disk space or file descriptors now, and do not delete anything in the data directory",
+                "failed to commit to the database; keeping writes in the WAL and in memory"
+            ),
+            (None, 1) => tracing::info!("the database is up to date again"),
+            _ => {}
+        }
+        self.commits_deferred.set(error.is_some().into());
     }
 
     pub(crate) fn set_disk_state(&self, state: DiskState) {

@@ -204,7 +204,8 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
     group.seats[seat].data_dir = disk.0.path().join("data");
     group.start_all();
     let plan = Plan {
-        value_bytes: 20_000,
+        // The member stops only when it has used up its preallocated segments.
+        value_bytes: 200_000,
         ..Plan::default()
     };
     let traffic = Traffic::start(group.urls(), plan);

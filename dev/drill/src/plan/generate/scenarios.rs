@@ -61,8 +61,6 @@ impl Generator {
             Scenario::Maintain { delay_ms },
         ]);
         settings.archive |= scenario == Scenario::HungArchive;
-        // A log-structured engine has no free pages to write to.
-        settings.lsm &= scenario != Scenario::FullDisk;
         for flag in CONFLICTING_FLAGS {
             settings.flags.values.remove(flag);
         }

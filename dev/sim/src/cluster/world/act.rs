@@ -319,6 +319,8 @@ impl World<'_> {
         }
         if let Some(member) = self.member(id) {
             member.commit();
+            let is_deferred = member.store().backend().deferred_by().is_some();
+            self.stats.deferred_commits += u64::from(is_deferred);
         }
         let slot = self.slot_mut(id);
         if is_at_risk && !slot.fs.is_crashed() {

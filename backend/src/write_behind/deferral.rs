@@ -1,0 +1,163 @@
+//! Keeps writes in memory during a shortage, for a caller whose own log can replay them.
+//!
+//! etcd serves on a full disk until its preallocated WAL is used up, because its database never gives up free pages. Our
+//! engines return space or append, so they cannot count on any.
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+use super::owner::OwnedExport;
+use super::{Backend, Frozen, Layer, Published, Shared, View, ViewScan};
+use crate::{
+    Batch, Bucket, Direction, Error, Export, ImageExport, KeyRange, Result, Scan, Snapshot,
+};
+
+const MIN_PAUSE: Duration = Duration::from_millis(500);
+/// An attempt costs as much as all deferred writes, so the pause after it is this many times its duration.
+const PAUSE_FACTOR: u32 = 10;
+
+impl Backend {
+    /// Accepts writes during a [shortage](Error::is_shortage), and retries their commit in the background. The backend
+    /// fails once they exceed the backpressure limit in bytes. [`force_commit`](Self::force_commit) returns the shortage.
+    #[doc(hidden)]
+    pub fn defer_commits_on_shortage(&self) {
+        self.shared().defers.store(true, Ordering::Relaxed);
+    }
+
+    /// The shortage for which commits are currently deferred.
+    #[doc(hidden)]
+    pub fn deferred_by(&self) -> Option<Error> {
+        let queue = self.shared().queue.lock();
+        let (_, error) = queue.attempts.stall.as_ref()?;
+        (self.shared().defers(error) && queue.failure.is_none()).then(|| error.clone())
+    }
+
+    /// [`force_commit`](Self::force_commit) for a caller that does not rely on durability. Returns whether it committed.
+    #[doc(hidden)]
+    pub fn commit_or_defer(&self) -> Result<bool> {
+        if self.deferred_by().is_some() {
+            return Ok(false);
+        }
+        match self.force_commit() {
+            Err(error) if self.shared().defers(&error) && self.failure().is_none() => Ok(false),
+            result => result.map(|()| true),
+        }
+    }
+
+    /// Exports all writes whose guards have ended, including deferred ones.
+    #[doc(hidden)]
+    pub fn export_all(&self) -> Result<Box<dyn Export>> {
+        if self.commit_or_defer()? {
+            return self.export();
+        }
+        self.shared().freeze_now();
+        let current = Arc::clone(&self.shared().published.read().0);
+        let owner = current.owner.clone();
+        // The open layer is left out, because `put_latest` changes it for existing views.
+        let frozen = Arc::new(Published {
+            layers: current.layers[1..].to_vec(),
+            snapshot: Arc::clone(&current.snapshot),
+            owner: owner.clone(),
+        });
+        let snapshot = Arc::new(FrozenSnapshot {
+            changed: frozen.layers.iter().flat_map(|it| it.changed()).collect(),
+            committed: Arc::clone(&frozen.snapshot),
+            view: View::new(frozen, u64::MAX),
+        });
+        let image = Box::new(owner.heard(ImageExport::new(snapshot))?);
+        Ok(Box::new(OwnedExport { image, owner }))
+    }
+}
+
+impl Shared {
+    pub(super) fn defers(&self, error: &Error) -> bool {
+        error.is_shortage() && self.defers.load(Ordering::Relaxed)
+    }
+
+    /// Replaces the oldest frozen batches, `work`, by their net effect. That frees the values which were deleted since,
+    /// and keeps each retry from adding a layer that reads must search. Call this under the commit lock.
+    pub(super) fn merge_frozen(&self, work: &[Frozen], batch: &Batch) {
+        let [_, .., newest] = work else { return };
+        let layer = Arc::new(Layer::default());
+        for bucket in batch.buckets() {
+            if batch.creates(bucket) {
+                layer.create_bucket(bucket, 0);
+            }
+            for (key, op) in batch.ops(bucket) {
+                layer.write(bucket, key.clone(), op.clone(), 0);
+            }
+        }
+        let mut queue = self.queue.lock();
+        let merged = Frozen {
+            layer: Arc::clone(&layer),
+            ops: batch.len(),
+            packed: 0,
+            bytes: batch.bytes(),
+            // A guard may have raised it meanwhile.
+            tag: queue.frozen[work.len() - 1].tag,
+            stamp: work.iter().rev().find_map(|frozen| frozen.stamp.clone()),
+            trailer: work.iter().rev().find_map(|frozen| frozen.trailer),
+            generation: newest.generation,
+        };
+        queue.frozen.splice(..work.len(), [merged]);
+        let (published, _) = &mut *self.published.write();
+        let mut layers = published.layers.clone();
+        layers.splice(layers.len() - work.len().., [layer]);
+        *published = Arc::new(Published {
+            layers,
+            snapshot: Arc::clone(&published.snapshot),
+            owner: published.owner.clone(),
+        });
+    }
+}
+
+pub(super) fn pause_after(attempt: Duration) -> Duration {
+    MIN_PAUSE.max(attempt * PAUSE_FACTOR)
+}
+
+/// The engine's snapshot with the frozen batches on top.
+#[derive(Debug)]
+struct FrozenSnapshot {
+    view: View,
+    committed: Arc<dyn Snapshot>,
+    /// The buckets in which the two differ.
+    changed: Vec<Bucket>,
+}
+
+impl Snapshot for FrozenSnapshot {
+    fn buckets(&self) -> Result<Vec<Bytes>> {
+        self.view.buckets()
+    }
+
+    fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
+        self.view.has_bucket(bucket)
+    }
+
+    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
+        self.view.get(bucket, key)
+    }
+
+    fn scan_bucket_name(
+        &self,
+        name: &[u8],
+        range: &KeyRange,
+        direction: Direction,
+    ) -> Result<Box<dyn Scan + '_>> {
+        match self.changed.iter().find(|it| it.as_bytes() == name) {
+            Some(bucket) => Ok(Box::new(FrozenScan(
+                self.view.scan(*bucket, range, direction)?,
+            ))),
+            None => self.committed.scan_bucket_name(name, range, direction),
+        }
+    }
+}
+
+struct FrozenScan<'a>(ViewScan<'a>);
+
+impl Scan for FrozenScan<'_> {
+    fn next(&mut self) -> Result<Option<(Bytes, Bytes)>> {
+        self.0.next()
+    }
+}

@@ -1,0 +1,78 @@
+//! While another program fills the disk, a member serves for as long as its WAL has space, as etcd does.
+use std::fs::{self, File};
+
+use super::group::{Group, varve, wait_for};
+use super::processes::SmallDisk;
+use crate::harness::scratch;
+
+fn wait_for_deferral(group: &Group, value: u8) {
+    let line = format!("varve_backend_commits_deferred {value}");
+    wait_for(&line, || {
+        group.seats[0].metrics()?.contains(&line).then_some(())
+    });
+}
+
+fn serves_from_the_wal(engine: &str) {
+    let disk = SmallDisk::mount(150).unwrap();
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
+    group.seats[0].data_dir = disk.0.path().join("data");
+    group.seats[0].flags = vec![format!("--backend={engine}"), "--snapshot-count=15".into()];
+    group.start_all();
+    let mut filler = File::create(disk.0.path().join("filler")).unwrap();
+    let mut fill = || drop(std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err());
+    let large = "x".repeat(100_000);
+    group.ctl(&[0], &["put", "key", "first"]);
+    fill();
+    group.ctl(&[0], &["put", "key", &large]);
+    wait_for_deferral(&group, 1);
+    for _ in 0..20 {
+        fill();
+        group.ctl(&[0], &["put", "key", &large]);
+    }
+    group.ctl(&[0], &["put", "last", "only-in-memory"]);
+    group.ctl(&[0], &["compaction", "--physical", "10"]);
+    let error = group.ctl_fails(&[0], &["defrag"]);
+    assert!(error.contains("No space left on device"), "{error}");
+
+    let backups = scratch();
+    let backup = backups.path().join("backup.db");
+    group.ctl(&[0], &["snapshot", "save", backup.to_str().unwrap()]);
+    assert!(String::from_utf8_lossy(&fs::read(&backup).unwrap()).contains("only-in-memory"));
+
+    let hash = group.equal_hashes();
+    group.seats[0].kill();
+    fill();
+    group.restart(0);
+    assert_eq!(group.equal_hashes(), hash);
+    filler.set_len(0).unwrap();
+    wait_for_deferral(&group, 0);
+    wait_for("the postponed snapshot", || {
+        // This entry leaves the hash as it is.
+        group.ctl(&[0], &["del", "absent"]);
+        let mut files = fs::read_dir(group.seats[0].data_dir.join("member/snap")).unwrap();
+        files
+            .find(|it| {
+                it.as_ref()
+                    .unwrap()
+                    .path()
+                    .extension()
+                    .is_some_and(|it| it == "snap")
+            })
+            .map(drop)
+    });
+    assert!(group.seats[0].stop().success());
+    group.restart(0);
+    assert_eq!(group.equal_hashes(), hash);
+}
+
+#[test]
+#[ignore = "needs root, to mount a tmpfs"]
+fn a_btree_member_serves_from_its_wal() {
+    serves_from_the_wal("btree");
+}
+
+#[test]
+#[ignore = "needs root, to mount a tmpfs"]
+fn an_lsm_member_serves_from_its_wal() {
+    serves_from_the_wal("lsm");
+}
