@@ -293,9 +293,7 @@ impl Driver {
         self.review_retention();
         self.forget_abandoned();
         self.forget_completed_proposals();
-        if self.unreleased.is_some() && !self.outgoing.hold(self.ticks) {
-            work.release = self.unreleased.take().map(|index| self.release(index));
-        }
+        self.release_log(work);
     }
 
     /// Handles what happened inside the member, and messages; these come before new requests.

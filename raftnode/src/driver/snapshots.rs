@@ -31,19 +31,23 @@ impl Driver {
                 index,
                 "skipped Raft log compaction: a snapshot transfer is in progress"
             );
-            self.unreleased = Some(index);
-        } else {
-            work.release = Some(self.release(index));
         }
+        self.unreleased = Some(index);
+        self.release_log(work);
         self.observer.snapshot_saved(index);
     }
 
-    /// Compacts the log up to a saved snapshot, except for the entries kept for followers. Returns the compacted index.
-    pub(super) fn release(&self, snapshot_index: u64) -> u64 {
-        let keep = self.limits.catch_up_entries;
+    /// Compacts the log up to the last saved snapshot, except for the entries kept for followers, unless it is still needed.
+    pub(super) fn release_log(&mut self, work: &mut Work) {
+        let Some(saved) = self.unreleased.filter(|_| !self.outgoing.hold(self.ticks)) else {
+            return;
+        };
+        // A snapshot can overtake the apply thread's report, and a campaign reads the entries that seem unapplied.
+        let wanted = saved.saturating_sub(self.limits.catch_up_entries);
+        let index = wanted.min(self.raw.basic_status().applied);
+        self.unreleased.take_if(|_| index == wanted);
         let limit = self.retention.limit(&ClusterProgress::of(&self.raw));
-        self.log
-            .release_to(snapshot_index.saturating_sub(keep).min(limit))
+        work.release = Some(self.log.release_to(index.min(limit)));
     }
 
     pub(super) fn review_retention(&mut self) {

@@ -18,7 +18,9 @@ use varve_wal::WalOptions;
 
 pub(crate) const WAL: &str = "/member/wal";
 pub(crate) const SNAP: &str = "/member/snap";
-const ID: u64 = 0x1001;
+pub(crate) const ID: u64 = 0x1001;
+/// A payload with this prefix blocks the apply thread until [`Running::resume`] is used or dropped.
+pub(crate) const PAUSE: &str = "pause";
 
 /// What was applied: index and payload, in order. The payloads go into the snapshot as lines.
 pub(crate) type Applied = Arc<Mutex<Vec<(u64, Bytes)>>>;
@@ -26,6 +28,7 @@ pub(crate) type Applied = Arc<Mutex<Vec<(u64, Bytes)>>>;
 struct Counter {
     applied: Applied,
     told: Sender<(u64, Bytes)>,
+    resumed: Receiver<()>,
 }
 
 impl StateMachine for Counter {
@@ -45,7 +48,10 @@ impl StateMachine for Counter {
                 raft.apply_conf_change(entry.index, change)?;
             } else if !data.is_empty() {
                 self.applied.lock().push((entry.index, data.clone()));
-                let _gone = self.told.send((entry.index, data));
+                let _gone = self.told.send((entry.index, data.clone()));
+                if data.starts_with(PAUSE.as_bytes()) {
+                    let _dropped = self.resumed.recv();
+                }
             }
         }
         Ok(())
@@ -90,11 +96,14 @@ impl Observer for Watcher {
     fn snapshot_saved(&self, index: u64) {
         let _gone = self.snapshots.send(index);
     }
-    fn failed(&self, _: &(dyn std::error::Error + Send + Sync)) {}
+    fn failed(&self, error: &(dyn std::error::Error + Send + Sync)) {
+        eprintln!("the member failed: {error}");
+    }
 }
 
 /// A running member and what it tells.
 pub(crate) struct Running {
+    pub(crate) resume: Sender<()>,
     pub(crate) node: Node,
     pub(crate) applied: Applied,
     pub(crate) told: Receiver<(u64, Bytes)>,
@@ -133,9 +142,11 @@ pub(crate) fn start(fs: &DynFs, snapshot_count: u64) -> varve_raftnode::Result<R
     let commit_at_start = boot.commit_index();
     let (told, hear) = channel();
     let (snapshots, saved) = channel();
+    let (resume, resumed) = channel();
     let counter = Counter {
         applied: Arc::clone(&applied),
         told,
+        resumed,
     };
     let observer = Arc::new(Watcher { snapshots });
     let node = Node::start(
@@ -146,6 +157,7 @@ pub(crate) fn start(fs: &DynFs, snapshot_count: u64) -> varve_raftnode::Result<R
         observer,
     )?;
     Ok(Running {
+        resume,
         node,
         applied,
         told: hear,

@@ -3,9 +3,11 @@ use std::sync::mpsc::channel;
 use std::time::Duration;
 
 use bytes::Bytes;
+use varve_proto::raftpb::{Message, MessageType};
+use varve_testkit::wait_for;
 use varve_vfs::{DynFs, SimFs};
 
-use super::counter::{Running, SNAP, start, wait_replayed};
+use super::counter::{ID, PAUSE, Running, SNAP, start, wait_replayed};
 
 const SOON: Duration = Duration::from_secs(30);
 
@@ -123,4 +125,35 @@ fn a_stopped_member_refuses_requests() {
     }));
     assert_eq!(read, Err(varve_raftnode::RequestError::Stopped));
     assert!(answer.recv().is_err());
+}
+
+#[test]
+fn a_member_campaigns_while_its_snapshot_is_ahead_of_the_cores_applied_index() {
+    let running = start(&SimFs::new().shared(), 20).unwrap();
+    let node = &running.node;
+    // The Raft thread would apply a small entry itself.
+    node.propose(0, PAUSE.repeat(100_000).into()).unwrap();
+    let (paused_at, _) = running.told.recv_timeout(SOON).unwrap();
+    // The apply thread takes these jobs together, and reports them only after the last one.
+    for n in 1..=30 {
+        node.propose(n, if n == 30 { PAUSE } else { "x" }.into())
+            .unwrap();
+        wait_for("the commit", || {
+            (node.status().commit == paused_at + n).then_some(())
+        });
+    }
+    running.resume.send(()).unwrap();
+    running.snapshots.recv_timeout(SOON).unwrap();
+    let term = node.status().term + 1;
+    let campaign = Message {
+        r#type: MessageType::MsgTimeoutNow.into(),
+        from: ID + 1,
+        to: ID,
+        term,
+        ..Message::default()
+    };
+    node.receive(campaign).unwrap();
+    wait_for("an election", || (node.status().term > term).then_some(()));
+    running.resume.send(()).unwrap();
+    node.stop();
 }
