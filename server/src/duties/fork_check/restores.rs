@@ -356,7 +356,10 @@ impl RestoreCheck {
         }
         let is_current = core.has_leader() && core.has_quorum().await;
         let cluster = core.cluster().read();
-        if is_current && cluster.member(id).is_none() && !cluster.is_removed(id) {
+        // A sole voter loses its quorum when it adds a second one, but nothing can change until that one has started.
+        let is_growing = cluster.voters().count() == 2
+            && started(cluster.voters()).into_iter().eq([cluster.local_id]);
+        if (is_current || is_growing) && cluster.member(id).is_none() && !cluster.is_removed(id) {
             Relation::Different
         } else {
             Relation::Doubtful

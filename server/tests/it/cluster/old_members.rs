@@ -339,15 +339,16 @@ fn a_forced_member_does_not_serve_beside_members_that_it_never_listed() {
     group.seats[0].stop();
     copy_dir(&group.seats[0].data_dir, &copy);
     group.restart(0);
-    let add = |group: &mut Group, members: &[usize]| {
+    let add = |group: &mut Group| {
         let seat = group.add_seat(binary());
         let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
         group.ctl_at_last(&[0], &["member", "add", &name, "--peer-urls", &url]);
-        group.start(seat, members, "existing");
-        group.wait_healthy(seat);
     };
-    add(&mut group, &ALL[..2]);
-    add(&mut group, &ALL);
+    for seat in [1, 2] {
+        add(&mut group);
+        group.start(seat, &ALL[..=seat], "existing");
+        group.wait_healthy(seat);
+    }
     outgrow_backup(&group);
     wipe(&mut group, 0);
     std::fs::rename(&copy, &group.seats[0].data_dir).unwrap();
@@ -357,15 +358,21 @@ fn a_forced_member_does_not_serve_beside_members_that_it_never_listed() {
         assert!(!group.seats[0].wait_end().success());
         assert!(group.seats[0].output().contains(cause));
     }
-    // Without their quorum, it ignores them.
+    // Without their quorum, it ignores them, even while it waits for a second voter.
     group.seats[1].kill();
     group.seats[2].kill();
-    group.start(1, &ALL, "existing");
     group.restart(0);
-    wait_logged(&group, 0, IGNORED);
     assert_eq!(value(&group, 0, "account"), VALUE);
+    add(&mut group);
+    let ignored = |group: &Group| group.seats[0].output().matches(IGNORED).count();
+    let in_earlier_runs = ignored(&group);
+    group.start(1, &ALL, "existing");
+    wait_for(IGNORED, || {
+        (ignored(&group) > in_earlier_runs).then_some(())
+    });
     // A member that it adds itself is heard.
-    add(&mut group, &[0, 3]);
+    group.start(3, &[0, 3], "existing");
+    group.wait_healthy(3);
     assert_eq!(value(&group, 3, "account"), VALUE);
 }
 
