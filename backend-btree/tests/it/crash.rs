@@ -201,7 +201,7 @@ fn a_commit_that_lacks_space_can_be_retried_and_survives_a_crash_at_any_operatio
         ..small_pages()
     };
     let batches = || [revisions(0, 10, 40), revisions(10, 200, 200)];
-    let (states, batches) = (states(batches().into_iter()), batches());
+    let (states, batches) = (states(batches()), batches());
     for op in 0.. {
         let fs = SimFs::new();
         let db = BtreeEngine::open(fs.shared(), DB, options.clone()).unwrap();
