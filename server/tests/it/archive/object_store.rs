@@ -39,8 +39,11 @@ fn a_rejected_base_is_unhealthy_and_leaves_no_upload_behind() {
             .then_some(())
     });
     assert_eq!(metric(&server, "varve_archive_restorable_revision"), 0);
-    server.stop();
-    assert_eq!(bucket.unfinished_parts(), 0);
+    // A shutdown waits only briefly for a retry in progress, so it could leave that one's part.
+    bucket.intercept(|request| request.query.contains_key("partNumber").then_some(413));
+    wait_for("the uploads to be aborted", || {
+        (bucket.unfinished_parts() == 0).then_some(())
+    });
 }
 
 #[test]
