@@ -164,8 +164,9 @@ pub(crate) struct Driver {
     campaigns_at_once: bool,
     first_election: FirstElection,
     election_log: ElectionLog,
-    /// The configuration after the last conf change that was applied; the core's may be that of a snapshot
-    /// which the apply thread has still to come to.
+    /// The configuration that the core runs with.
+    configuration: ConfState,
+    /// The configuration after the last applied conf change. It does not follow a received snapshot until the next one.
     log_configuration: ConfState,
     /// The configurations of snapshots that were received since then, by index.
     received_configurations: Vec<(u64, ConfState)>,
@@ -220,6 +221,7 @@ impl Driver {
             campaigns_at_once: true,
             first_election: FirstElection::default(),
             election_log: ElectionLog::default(),
+            configuration: ConfState::default(),
             log_configuration: ConfState::default(),
             received_configurations: Vec::new(),
             is_member: false,

@@ -72,6 +72,7 @@ impl Driver {
 
     /// Records the configuration that raft now runs with.
     pub(super) fn configuration_changed(&mut self, conf_state: &ConfState) {
+        self.configuration.clone_from(conf_state);
         let sole = conf_state.voters == [self.id] && conf_state.voters_outgoing.is_empty();
         self.published.is_sole_voter.store(sole, Ordering::SeqCst);
         let learner = conf_state.learners.contains(&self.id);

@@ -177,14 +177,14 @@ impl Driver {
 
     /// A transfer to a voter that reaches no quorum would depose the leader without electing another.
     fn reaches_quorum(&self) -> bool {
-        let voters = &self.log_configuration.voters;
+        let voters = &self.configuration.voters;
         let is_reached = |id: &&u64| **id == self.id || self.transport.is_connected(**id);
         voters.iter().filter(is_reached).count() > voters.len() / 2
     }
 
     /// The peers that satisfy `test`, as bits in the order of the configuration.
     fn peer_mask(&self, test: impl Fn(u64) -> bool) -> u32 {
-        let members = &self.log_configuration;
+        let members = &self.configuration;
         (members.voters.iter().chain(&members.learners).zip(0..))
             .filter(|(id, _)| **id != self.id && test(**id))
             .fold(0, |mask, (_, bit)| mask | 1_u32.rotate_left(bit))
@@ -194,9 +194,7 @@ impl Driver {
     fn followers(&self) -> u32 {
         self.peer_mask(|id| match self.ranking.voters.get(&id) {
             Some(voter) => self.ticks <= voter.heard + self.limits.election_ticks,
-            None => {
-                self.log_configuration.learners.contains(&id) && self.transport.is_connected(id)
-            }
+            None => self.configuration.learners.contains(&id) && self.transport.is_connected(id),
         })
     }
 

@@ -96,6 +96,7 @@ impl Observer for Watcher {
     fn snapshot_saved(&self, index: u64) {
         let _gone = self.snapshots.send(index);
     }
+    #[expect(clippy::print_stderr, reason = "a failed test shows it")]
     fn failed(&self, error: &(dyn std::error::Error + Send + Sync)) {
         eprintln!("the member failed: {error}");
     }

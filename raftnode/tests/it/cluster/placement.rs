@@ -214,3 +214,18 @@ fn an_operator_can_choose_the_current_leader() {
     world.node(SECOND).set_leader_priority(9);
     assert_eq!(leaders(&mut world, 300), [BEST]);
 }
+
+#[test]
+fn a_voter_that_learns_the_membership_from_a_snapshot_gets_leadership() {
+    let mut world = World::new(2, super::snapshots::thrifty());
+    let leader = world.elect();
+    world.add_slot(BEST);
+    world.change(leader, ConfChangeType::ConfChangeAddNode, BEST);
+    for _ in 0..50 {
+        world.put(leader);
+    }
+    world.start(BEST).unwrap();
+    world.node(BEST).set_leader_priority(u16::MAX);
+    assert_eq!(leaders(&mut world, 300), [leader, BEST]);
+    assert!(world.network.lock().snapshots >= 1);
+}

@@ -5,7 +5,7 @@ use varve_vfs::{CrashRule, Fault, SimFs};
 use super::world::{Settings, World};
 
 /// Few entries between snapshots, and hardly any kept behind one.
-fn thrifty() -> Settings {
+pub(super) fn thrifty() -> Settings {
     Settings {
         snapshot_count: 20,
         ..Settings::default()
