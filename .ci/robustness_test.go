@@ -144,10 +144,13 @@ func seededScenarios() []scenarios.TestScenario {
 		c.ServerConfig.BackendBatchInterval = time.Hour
 		c.ServerConfig.SnapshotCount = 10000
 	}
-	return []scenarios.TestScenario{
-		singleMember(seededBug{name: "seededEarlyAck", crash: true}, onlyWAL),
-		singleMember(seededBug{name: "seededDroppedEvent"}),
-	}
+	// To reject a history, the checker tries every order of the concurrent and failed writes. With the usual eight
+	// clients, it can run out of time.
+	twoClients := traffic.KeyValueMedium
+	twoClients.MemberClientCount, twoClients.ClusterClientCount = 1, 1
+	earlyAck := singleMember(seededBug{name: "seededEarlyAck", crash: true}, onlyWAL)
+	earlyAck.Profile.KeyValue = &twoClients
+	return []scenarios.TestScenario{earlyAck, singleMember(seededBug{name: "seededDroppedEvent"})}
 }
 
 // Enables a bug for a second. Then it crashes the member, or disables the bug if there is no crash.
@@ -191,7 +194,7 @@ func (b seededBug) Inject(
 	if _, err := failpoint.KillFailpoint.Inject(ctx, t, lg, cluster, base, ids); err != nil {
 		return nil, err
 	}
-	// Each of the suite's eight clients may have had a write that was saved and not yet applied.
+	// Each client may have had a write that was saved and not yet applied.
 	const inFlight = 16
 	for {
 		put, err := writer.Put(ctx, "filler", fmt.Sprint(ids.NewRequestID()))
