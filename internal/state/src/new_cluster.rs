@@ -173,8 +173,7 @@ pub(super) fn create_with<T, E: From<StartError>>(
     let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join(MEMBER);
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
-    let replaces_member = place.has_unused_member(fs);
-    let staged = if replaces_member {
+    let staged = if place.has_unused_member(fs) {
         restage(fs, place.data_dir.join(STAGED))?
     } else {
         stage(&member)?
@@ -193,7 +192,8 @@ pub(super) fn create_with<T, E: From<StartError>>(
         adopt(fs, &database, &initial, changes)?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
         write_log(fs, &staged_wal, &snap, initial)?;
-        if replaces_member {
+        // A member that was waiting for its peers may have received data meanwhile. The rename then fails.
+        if place.has_unused_member(fs) {
             // Until here, its record of the peers keeps the member from founding a cluster. Now the staged directory does.
             fs.sync_dir(&place.data_dir)
                 .map_err(unusable(&place.data_dir))?;

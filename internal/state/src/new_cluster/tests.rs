@@ -228,3 +228,18 @@ fn an_interrupted_restore_never_leaves_a_former_member_empty() {
         }
     }
 }
+
+#[test]
+fn data_that_arrives_during_a_restore_is_kept() {
+    let (fs, dir) = (disk().shared(), DataDir::new("/data".as_ref(), None));
+    fs.create_dir_all(&dir.member(), DIR_MODE).unwrap();
+    durable::write_file(&*fs, &dir.repair_journal(), b"peers", 0o600).unwrap();
+    let place = MemberPlace::new("/data".into(), None);
+    let received = dir.member().join("received");
+    let fill = |to: &Path| {
+        durable::write_file(&*fs, &received, b"data", 0o600).unwrap();
+        fs.rename("/backup".as_ref(), to).map_err(unusable(to))
+    };
+    create(&fs, &place, &identity(), Changes::default(), fill).unwrap_err();
+    assert_eq!(fs.read(&received).unwrap(), b"data");
+}
