@@ -6,13 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::Bytes;
-
 use super::owner::OwnedExport;
-use super::{Backend, Frozen, Layer, Published, Shared, View, ViewScan};
-use crate::{
-    Batch, Bucket, Direction, Error, Export, ImageExport, KeyRange, Result, Scan, Snapshot,
-};
+use super::{Backend, Frozen, Layer, Published, Shared, View};
+use crate::{Batch, Error, Export, ImageExport, Result};
 
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// An attempt costs as much as all deferred writes, so the pause after it is this many times its duration.
@@ -61,11 +57,7 @@ impl Backend {
             snapshot: Arc::clone(&current.snapshot),
             owner: owner.clone(),
         });
-        let snapshot = Arc::new(FrozenSnapshot {
-            changed: frozen.layers.iter().flat_map(|it| it.changed()).collect(),
-            committed: Arc::clone(&frozen.snapshot),
-            view: View::new(frozen, u64::MAX),
-        });
+        let snapshot = Arc::new(View::new(frozen, u64::MAX));
         let image = Box::new(owner.heard(ImageExport::new(snapshot))?);
         Ok(Box::new(OwnedExport { image, owner }))
     }
@@ -115,49 +107,4 @@ impl Shared {
 
 pub(super) fn pause_after(attempt: Duration) -> Duration {
     MIN_PAUSE.max(attempt * PAUSE_FACTOR)
-}
-
-/// The engine's snapshot with the frozen batches on top.
-#[derive(Debug)]
-struct FrozenSnapshot {
-    view: View,
-    committed: Arc<dyn Snapshot>,
-    /// The buckets in which the two differ.
-    changed: Vec<Bucket>,
-}
-
-impl Snapshot for FrozenSnapshot {
-    fn buckets(&self) -> Result<Vec<Bytes>> {
-        self.view.buckets()
-    }
-
-    fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
-        self.view.has_bucket(bucket)
-    }
-
-    fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
-        self.view.get(bucket, key)
-    }
-
-    fn scan_bucket_name(
-        &self,
-        name: &[u8],
-        range: &KeyRange,
-        direction: Direction,
-    ) -> Result<Box<dyn Scan + '_>> {
-        match self.changed.iter().find(|it| it.as_bytes() == name) {
-            Some(bucket) => Ok(Box::new(FrozenScan(
-                self.view.scan(*bucket, range, direction)?,
-            ))),
-            None => self.committed.scan_bucket_name(name, range, direction),
-        }
-    }
-}
-
-struct FrozenScan<'a>(ViewScan<'a>);
-
-impl Scan for FrozenScan<'_> {
-    fn next(&mut self) -> Result<Option<(Bytes, Bytes)>> {
-        self.0.next()
-    }
 }

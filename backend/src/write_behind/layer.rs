@@ -233,11 +233,6 @@ impl Layer {
             .collect()
     }
 
-    /// Unlike [`bucket_names`](Self::bucket_names), this includes buckets with only deletions.
-    pub(super) fn changed(&self) -> Vec<Bucket> {
-        self.buckets.read().iter().map(|b| b.bucket).collect()
-    }
-
     /// What this layer says of a key; `None` when it says nothing.
     pub(super) fn get(&self, bucket: Bucket, key: &[u8], seq: u64) -> Option<Op> {
         if self.floor.is_above(key) {
