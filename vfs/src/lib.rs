@@ -20,6 +20,7 @@
 
 mod ahead;
 mod anchored;
+mod budget;
 pub mod durable;
 mod fs;
 mod hint;
@@ -34,6 +35,7 @@ mod uncached;
 
 pub use ahead::SyncAhead;
 pub use anchored::{anchor, pin_dir};
+pub use budget::{IoBudget, thread_read_bytes};
 pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, parent_dir};
 pub use hint::{Hint, HintFile, open_hint, replace_hint};
 pub use hooked::{FileHooks, FsHooks, Hooked};

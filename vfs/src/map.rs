@@ -24,6 +24,8 @@ use memmap2::{MmapOptions, MmapRaw};
 
 #[cfg(unix)]
 mod last_word;
+#[cfg(target_os = "linux")]
+mod residency;
 #[cfg(test)]
 #[cfg(all(unix, target_pointer_width = "64"))]
 mod tests;
@@ -64,6 +66,8 @@ pub struct Map {
     #[cfg(unix)]
     _known: last_word::Known,
     raw: MmapRaw,
+    #[cfg(target_os = "linux")]
+    residency: residency::Residency,
 }
 
 impl Map {
@@ -76,6 +80,8 @@ impl Map {
             #[cfg(unix)]
             _known: last_word::Known::new(raw.as_ptr().addr(), raw.len(), path),
             raw,
+            #[cfg(target_os = "linux")]
+            residency: residency::Residency::default(),
         })
     }
 
@@ -150,6 +156,22 @@ impl Map {
             std::hint::black_box(self.slice(offset, 1).and_then(<[u8]>::first).copied());
         }
         start.elapsed() > DISK_WAIT
+    }
+
+    /// The address of the first page of a range that is not in the page cache. With `starts_read`, this also starts
+    /// loading the range from there. Only Linux is asked, and other systems report every page as cached.
+    #[doc(hidden)]
+    pub fn first_uncached(&self, offset: usize, len: usize, starts_read: bool) -> Option<usize> {
+        let end = offset.saturating_add(len).min(self.raw.len());
+        #[cfg(target_os = "linux")]
+        let missing = self.residency.first_missing(&self.raw, offset..end);
+        #[cfg(not(target_os = "linux"))]
+        let missing = None::<usize>;
+        let missing = missing?;
+        if starts_read {
+            self.will_need(missing, end - missing);
+        }
+        Some(self.raw.as_ptr().addr() + missing)
     }
 
     /// Bytes mapped.

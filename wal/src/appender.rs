@@ -257,6 +257,7 @@ impl Appender {
         if let Some(observer) = &mut self.observer {
             observer.sync_begins();
         }
+        varve_vfs::IoBudget::shared().note_request();
         let tail = self.tail();
         let synced = tail
             .file

@@ -29,7 +29,7 @@ mod worker;
 use worker::Worker;
 
 /// Zeros written and synced at a time: a sync of the log waits at most for one of these.
-const FILL_CHUNK: u64 = 1 << 20;
+const FILL_CHUNK: u64 = varve_vfs::IoBudget::STEP_BYTES as u64;
 /// Bytes of zeros handed to the system at a time. A large write makes large folios in the page cache, and
 /// Linux charges a whole folio as written for each block that an append changes in it: 32 times what
 /// goes to the disk, in figures that quotas and operators read.

@@ -4,8 +4,9 @@ use std::sync::atomic::Ordering;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
+use std::time::Instant;
 
-use varve_vfs::File;
+use varve_vfs::{File, IoBudget};
 
 use super::{Demand, FILL_CHUNK, Job, Prepared};
 
@@ -79,14 +80,21 @@ fn run(job: &Job, hand_over: &SyncSender<io::Result<Prepared>>, demand: &Demand)
 /// Writes zeros as they become due, until the segment is full of them or asked for.
 fn fill(job: &Job, file: &dyn File, demand: &Demand, given: u64) -> io::Result<()> {
     let whole = job.fill_bytes();
-    let mut filled = 0;
+    let (mut filled, mut paused_until) = (0, Instant::now());
     while filled < whole
         && demand.asked.load(Ordering::Acquire) <= given
         && !demand.stop.load(Ordering::Relaxed)
     {
         let next = whole.min(filled + FILL_CHUNK);
         if demand.due_bytes.load(Ordering::Relaxed) >= next {
+            if let Some(pause) = paused_until.checked_duration_since(Instant::now()) {
+                // Unlike a sleep, this ends when the appender needs the segment.
+                std::thread::park_timeout(pause);
+                continue;
+            }
+            let start = Instant::now();
             filled = job.fill_chunk(file, filled)?;
+            paused_until = Instant::now() + IoBudget::shared().pause_after(start.elapsed());
         } else {
             // Woken by each of the three, also when it was before this was reached.
             std::thread::park();
