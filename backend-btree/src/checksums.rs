@@ -231,6 +231,7 @@ impl Table {
             && let Some(unread) = &mut *unread
             && let Some(location) = unread.locations.get(index)
         {
+            varve_backend::cached::require_blocking()?;
             let bytes = unread.log.read_at(*location, |record| record.data())?;
             let chunk = Chunk::decode(index, &bytes);
             for entry in unread.newer.remove(&index).unwrap_or_default() {

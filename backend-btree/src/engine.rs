@@ -38,7 +38,7 @@ use crate::freelist::{FreeList, Run};
 use crate::generations::Generations;
 use crate::live::LivePages;
 use crate::open::open;
-use crate::options::BtreeOptions;
+use crate::options::{BtreeOptions, Checksums};
 use crate::out::grown_len;
 use crate::page::Pages;
 use crate::read_ahead::ReadAhead;
@@ -46,9 +46,11 @@ use crate::readers::{Registry, State};
 use crate::slack;
 use crate::source::{MappedSource, PageSource, PreadSource};
 use crate::view::BtreeSnapshot;
+pub use builder::BtreeBuilder;
 use density::Density;
 use space::Space;
 
+mod builder;
 mod checkpoint;
 mod density;
 mod embedded_log;
@@ -73,6 +75,7 @@ pub struct BtreeEngine {
     /// The working directory at the time of opening. Only the real file system has one.
     working_dir: Option<PathBuf>,
     options: BtreeOptions,
+    checksums: Checksums,
     page_size: u64,
     registry: Arc<Registry>,
     /// Length of the file, shared with the maps.
@@ -83,14 +86,6 @@ pub struct BtreeEngine {
     checksum_write_error: Mutex<Option<Error>>,
     /// See [`Engine::pinned_bytes`].
     pinned_bytes: AtomicU64,
-}
-
-/// The constructor that was called.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Mode {
-    Plain,
-    Checksums,
-    Standalone,
 }
 
 #[derive(Debug)]
@@ -128,19 +123,20 @@ impl BtreeEngine {
     /// not a valid bbolt file, and [`ErrorKind::Invalid`] for invalid options. A rejected file is
     /// not modified.
     pub fn open(fs: DynFs, path: impl AsRef<Path>, options: BtreeOptions) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, Mode::Plain)
+        Self::builder().options(options).open(fs, path)
     }
 
-    fn open_as(fs: DynFs, path: &Path, options: BtreeOptions, mode: Mode) -> Result<Self> {
+    fn open_as(fs: DynFs, path: &Path, builder: BtreeBuilder) -> Result<Self> {
+        let (options, role) = (builder.options, builder.checksums);
         let (working_dir, fs) = (fs.working_dir(), varve_vfs::anchor(&fs, path));
         let mut opened = open(&fs, path, &options)?;
-        let is_standalone = mode == Mode::Standalone;
-        let mut checksums = ChecksumFile::new(fs.clone(), path, is_standalone);
+        let is_required = role == Checksums::Required;
+        let mut checksums = ChecksumFile::new(fs.clone(), path, is_required);
         let stored_txid = opened.meta.txid;
-        let log = match mode {
-            Mode::Plain => None,
-            Mode::Checksums => Some(recovery::log_ref(&*opened.file, &opened.meta, path)?),
-            Mode::Standalone => Some(recovery::recover_meta(&mut opened, path, &checksums)?),
+        let log = match role {
+            Checksums::Off => None,
+            Checksums::Derived => Some(recovery::log_ref(&*opened.file, &opened.meta, path)?),
+            Checksums::Required => Some(recovery::recover_meta(&mut opened, path, &checksums)?),
         };
         let meta = opened.meta;
         let file: Arc<dyn File> = Arc::from(opened.file);
@@ -172,7 +168,7 @@ impl BtreeEngine {
         let is_recovered = meta.txid != stored_txid;
         let unread_space = checksums
             .take_space(&meta)
-            .filter(|_| !is_recovered && !options.read_only);
+            .filter(|_| !is_recovered && !options.read_only && (is_required || options.sidecars));
         let space = match &unread_space {
             Some(stored) => Space::of(&stored.summary),
             None if options.read_only => Space::default(),
@@ -186,7 +182,7 @@ impl BtreeEngine {
             },
         };
         let (mut needs_meta, mut previous_high_water) = (false, meta.high_water);
-        if let Some(log) = log.filter(|_| is_standalone && !options.read_only) {
+        if let Some(log) = log.filter(|_| is_required && !options.read_only) {
             recovery::repair_meta(&*file, path, &meta, log)?;
             checksums.drop_interrupted_commit()?;
             let other = recovery::other_meta(&*file, path, &meta)?;
@@ -194,7 +190,7 @@ impl BtreeEngine {
             needs_meta = log.token == 0 || other.is_some_and(|other| other.txid == meta.txid);
             previous_high_water = other.map_or(meta.high_water, |other| other.high_water);
         }
-        pages.generations = is_standalone.then(|| Generations::new(meta.txid));
+        pages.generations = builder.row_locators.then(|| Generations::new(meta.txid));
         let (live, free_pages) = match &unread_space {
             Some(stored) => (
                 LivePages::default(),
@@ -215,6 +211,7 @@ impl BtreeEngine {
             path: path.to_path_buf(),
             working_dir,
             options,
+            checksums: role,
             page_size,
             registry: Registry::new(state),
             file_len,
@@ -322,11 +319,15 @@ impl BtreeEngine {
     fn save_for_reopening(&self, writer: &mut Writer) -> Result<()> {
         if writer.failure.is_some() || self.options.read_only {
             Ok(())
-        } else if self.registry.newest().pages.generations.is_some() {
+        } else if self.checksums == Checksums::Required {
             self.commit_for_reopening(writer)
         } else {
             self.resume_checksums(writer)?;
-            if self.options.sidecars {
+            let has_space = writer
+                .checksums
+                .as_ref()
+                .is_some_and(ChecksumFile::is_stored);
+            if self.options.sidecars && !has_space {
                 // Without the list, the next open walks the tree.
                 drop(sidecar::put(self, writer));
             }
@@ -487,6 +488,10 @@ impl Engine for BtreeEngine {
 
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
         embedded_log::find(self)
+    }
+
+    fn separated_name(&self) -> Result<Option<PathBuf>> {
+        embedded_log::separated_name(self)
     }
 
     fn sync_names(&self) -> Result<()> {

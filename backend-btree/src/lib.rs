@@ -50,10 +50,10 @@ mod walk;
 
 pub use check::CheckReport;
 pub use dump::{LeafValue, PageContent, PageDump, PageInfo, PageKind, TreePage};
-pub use engine::BtreeEngine;
+pub use engine::{BtreeBuilder, BtreeEngine};
 #[doc(hidden)]
 pub use files::Sidecar;
-pub use options::{BtreeOptions, FreelistType};
+pub use options::{BtreeOptions, Checksums, FreelistType};
 pub use salvage::BtreeSalvage;
 pub use snapshot::Element;
 pub use view::BtreeSnapshot;

@@ -12,6 +12,32 @@ pub enum FreelistType {
     Array,
 }
 
+/// The role of the file `<path>.sums`, which stores a checksum for each page, and the free pages.
+///
+/// The database stays in bbolt's format. If it was last written without checksums, by etcd for example, opening reads the
+/// whole file to compute them; a read-only engine continues without them.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Checksums {
+    /// Pages are not verified.
+    #[default]
+    Off,
+    /// For a database whose commits can be replayed from elsewhere. Opening reads all of the checksums. With
+    /// [`BtreeOptions::sidecars`], it does not walk the tree, even after a crash.
+    ///
+    /// If the file cannot be written, commits still succeed and reads are still verified. It is rewritten as soon as
+    /// possible. Until then, reopening computes new checksums and finds no [stamp](varve_backend::Stamp).
+    Derived,
+    /// For a database that has no other copy. A commit fails if the file cannot be written.
+    ///
+    /// Each commit also stores a copy of its meta page, without an extra sync. If the newest meta page is corrupt, opening
+    /// uses that copy instead of falling back to the previous commit.
+    ///
+    /// Opening reads little at any size, even after a crash. Checksums are read on first use, and a corrupt one then fails
+    /// that read.
+    Required,
+}
+
 /// Options of [`BtreeEngine::open`](crate::BtreeEngine::open).
 ///
 /// ```
@@ -70,7 +96,8 @@ pub struct BtreeOptions {
     /// [`reclaim`](varve_backend::Engine::reclaim) does either.
     pub move_pages_per_commit: usize,
     /// Write sidecar files that speed up the next open. `<name>.freelist` is saved on a clean
-    /// shutdown, and avoids a tree traversal if the database has not changed since. `<name>.hint`
+    /// shutdown unless the [checksums](Checksums) have the free pages, and avoids a tree traversal if the
+    /// database has not changed since. `<name>.hint`
     /// stores the data from [`keep_hint`](varve_backend::Engine::keep_hint).
     pub sidecars: bool,
 }

@@ -244,6 +244,7 @@ impl Pages {
             is_lazy,
         };
         node.check_elements()?;
+        node.load(&(0..HEADER_LEN + node.count() * ELEMENT_LEN))?;
         if node.is_branch() && node.count() == 0 {
             return Err(node.corrupt(10, "branch page", "at least one child", "none"));
         }
@@ -371,15 +372,16 @@ impl<'a> Node<'a> {
             .ok_or_else(|| self.bad_element(index))
     }
 
-    /// Requests a long range of a lazy node from disk at once, instead of by one page fault after another.
+    /// Call this before reading a range of a lazy node. A long one is requested from disk at once, instead of by one page
+    /// fault after another.
     #[inline]
-    pub(crate) fn load(&self, range: &Range<usize>) {
+    pub(crate) fn load(&self, range: &Range<usize>) -> Result<()> {
         if self.is_lazy
             && let Ok(start) = u64::try_from(range.start)
         {
-            // The node is mapped, so this cannot fail.
-            drop(self.pages.source.read(self.offset + start, range.len()));
+            self.pages.source.read(self.offset + start, range.len())?;
         }
+        Ok(())
     }
 
     /// Asks for the pair of a leaf that is looked at next, if its value is large: for its beginning and for
@@ -452,7 +454,7 @@ impl<'a> Node<'a> {
 
     /// The key of an element of either kind.
     #[inline]
-    fn key_bytes(&self, bytes: &[u8; ELEMENT_LEN], index: usize) -> Option<&[u8]> {
+    fn key_range(&self, bytes: &[u8; ELEMENT_LEN], index: usize) -> Option<Range<usize>> {
         let (pos, len) = if self.is_branch() {
             let element = BranchElement::decode(bytes)?;
             (element.pos, element.key_len)
@@ -460,14 +462,17 @@ impl<'a> Node<'a> {
             let element = LeafElement::decode(bytes)?;
             (element.pos, element.key_len)
         };
-        self.page.get(self.data(index, pos, len)?)
+        self.data(index, pos, len)
     }
 
     #[inline]
     pub(crate) fn key(&self, index: usize) -> Result<&[u8]> {
-        self.element(index)
-            .and_then(|bytes| self.key_bytes(bytes, index))
-            .ok_or_else(|| self.bad_element(index))
+        let range = self
+            .element(index)
+            .and_then(|bytes| self.key_range(bytes, index))
+            .ok_or_else(|| self.bad_element(index))?;
+        self.load(&range)?;
+        Ok(self.bytes(&range))
     }
 
     /// The header in a bucket element's value.

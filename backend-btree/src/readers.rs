@@ -81,8 +81,12 @@ impl State {
 
     fn root_page(&self, name: &[u8]) -> Option<u64> {
         // Damage on the way is for the lookup that follows to report.
-        let roots = self.roots.get_or_init(|| self.roots().unwrap_or_default());
-        roots
+        if self.roots.get().is_none() {
+            // `get_or_init` would make other readers wait for this one's page fault.
+            drop(self.roots.set(self.roots().ok()?));
+        }
+        self.roots
+            .get()?
             .iter()
             .find(|(n, _)| n[..] == *name)
             .map(|(_, root)| *root)

@@ -13,7 +13,7 @@
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 use std::cmp::Ordering;
 
-use varve_backend::Result;
+use varve_backend::{Result, cached};
 
 use crate::page::{LeafEntry, MAX_DEPTH, Node, Pages, SHARES};
 
@@ -216,10 +216,11 @@ impl Pages {
             self.preload_checksums(way.page);
         }
         // For a range, whole nodes take fewer requests, and later keys probably need them.
-        let is_one_key = matches!(&ways[..], [way] if way.keys.len() == 1);
+        // A search of cached pages must not depend on those that it skips.
+        let is_lazy = matches!(&ways[..], [way] if way.keys.len() == 1) || !cached::may_block();
         let mut below = Vec::new();
         for way in ways.drain(..) {
-            let node = if is_one_key {
+            let node = if is_lazy {
                 self.node_for_one_key(way.page)?
             } else {
                 self.node(way.page)?
@@ -315,7 +316,7 @@ impl Node<'_> {
             };
             let entry = self.leaf(index)?;
             if !verified.contains(&index) {
-                self.load(&entry.value);
+                self.load(&entry.value)?;
                 self.verify_element(index)?;
                 verified = index..self.group_end(index);
             }

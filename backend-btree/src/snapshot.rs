@@ -33,7 +33,7 @@ fn read_value<'a, T>(
     read: impl FnOnce(&Node<'a>, LeafEntry) -> T,
 ) -> Result<Option<T>> {
     let entry = leaf.leaf(index)?;
-    leaf.load(&entry.value);
+    leaf.load(&entry.value)?;
     let value = (!entry.is_bucket()).then(|| read(leaf, entry));
     leaf.verify_element(index)?;
     Ok(value)
@@ -167,6 +167,10 @@ impl BtreeSnapshot {
 }
 
 impl Snapshot for BtreeSnapshot {
+    fn checks_cache(&self) -> bool {
+        true
+    }
+
     fn buckets(&self) -> Result<Vec<Bytes>> {
         let mut names = Vec::new();
         self.walk(&[], &mut |element| {

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use varve_backend::cached::{self, Miss};
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, Map};
 
@@ -92,11 +93,11 @@ impl PageSource for MappedSource {
         let Some(bytes) = self.mapped(offset, len) else {
             return Err(past_end(&self.path, offset, len, self.len() as u64));
         };
-        if len > LARGE_READ_BYTES
-            && let Ok(offset) = usize::try_from(offset)
-            && self.map.waits_for_disk([offset + len - 1])
-        {
-            self.map.will_need(offset, len);
+        if let Ok(offset) = usize::try_from(offset) {
+            cached::check(|starts| self.map.first_uncached(offset, len, starts).map(Miss::Page))?;
+            if len > LARGE_READ_BYTES && self.map.waits_for_disk([offset + len - 1]) {
+                self.map.will_need(offset, len);
+            }
         }
         Ok(PageBuf::Borrowed(bytes))
     }
@@ -122,7 +123,7 @@ impl PageSource for MappedSource {
             *slot = offset;
             count += 1;
         }
-        if count > 1 {
+        if count > 1 && cached::may_block() {
             self.read_ahead
                 .load(&self.map, len, page_size, &batch[..count]);
         }
@@ -137,6 +138,7 @@ pub(crate) struct PreadSource {
 
 impl PageSource for PreadSource {
     fn read(&self, offset: u64, len: usize) -> Result<PageBuf<'_>> {
+        cached::require_blocking()?;
         let mut buf = vec![0; len];
         match self.file.read_exact_at(&mut buf, offset) {
             Ok(()) => Ok(PageBuf::Owned(buf.into())),

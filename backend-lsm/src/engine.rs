@@ -320,6 +320,10 @@ impl Engine for LsmEngine {
         self.store.newest().largest_file_bytes()
     }
 
+    fn reserve_percent(&self) -> u64 {
+        crate::reserve::REWRITE_PERCENT
+    }
+
     fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
         index_file::open(self, access)
     }

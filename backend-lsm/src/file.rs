@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
+use varve_backend::cached::{self, Miss};
 use varve_backend::{Error, ErrorKind, Result};
 use varve_vfs::{File, Map};
 
@@ -147,12 +148,15 @@ impl DataFile {
         }
     }
 
-    /// The map and a range in it, if the range is readable and the kernel does not read ahead.
+    /// The map and a range in it, if the range is readable and the kernel does not read ahead. Advice relies
+    /// on touching pages, so a thread that must not block gives none.
     fn advisable(&self, offset: u64, len: usize) -> Option<(&Map, Range<usize>)> {
         let Source::Map(map) = &self.source else {
             return None;
         };
-        let start = usize::try_from(offset).ok()?;
+        let start = usize::try_from(offset)
+            .ok()
+            .filter(|_| cached::may_block())?;
         (self.has_own_read_ahead.load(Ordering::Relaxed) && self.mapped(offset, len).is_some())
             .then(|| (map, start..start + len))
     }
@@ -221,6 +225,16 @@ impl DataFile {
 
     /// Exactly `len` bytes at `offset`.
     pub(crate) fn read(&self, offset: u64, len: usize) -> Result<Buf<'_>> {
+        cached::check(
+            |starts_read| match (&self.source, usize::try_from(offset)) {
+                (Source::Map(map), Ok(at)) => {
+                    // A range past the end is an error, which needs no disk.
+                    self.mapped(offset, len)?;
+                    map.first_uncached(at, len, starts_read).map(Miss::Page)
+                }
+                _ => Some(Miss::Unknown),
+            },
+        )?;
         if let Some(bytes) = self.mapped(offset, len) {
             if read_ahead::spans_pages(offset, len)
                 && let Some((map, range)) = self.advisable(offset, len)

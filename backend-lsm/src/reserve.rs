@@ -11,6 +11,9 @@ use varve_vfs::File;
 /// The file whose lock is the store's.
 pub(crate) const LOCK: &str = "lock";
 
+/// The reserve is an eighth of the store. A rewrite can count on this percentage of the store, and leaves the rest.
+pub(crate) const REWRITE_PERCENT: u64 = 10;
+
 const PAGE_BYTES: u64 = 4 << 10;
 /// A store of less than twice this size has no reserve.
 const MIN_BYTES: u64 = 16 << 10;

@@ -140,6 +140,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
         self.sizes().in_use_bytes
     }
 
+    /// The space that the engine sets aside for those copies, as a percentage of its live data.
+    #[doc(hidden)]
+    fn reserve_percent(&self) -> u64 {
+        0
+    }
+
     /// An estimate of the bytes that a commit copies to delete one row among others that have `row_bytes` of key and
     /// value each. The copies need space until the commit ends, so a caller may spread its deletions over several commits. The
     /// default, for engines that delete without copying, is 0.
@@ -192,9 +198,14 @@ pub trait Engine: Send + Sync + Debug + 'static {
     }
 
     /// The write-ahead log that `varve-mvcc`'s `Db` has left beside this engine's files, if there is one. It may have
-    /// commits that the engine lacks. This fails if the log may be in a place that the engine cannot find. An engine that
-    /// wraps another one must forward this call.
+    /// commits that the engine lacks. An engine that wraps another one must forward this call.
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
+        Ok(None)
+    }
+
+    /// The name by which the engine was opened, if its sidecar files may be beside another hard link. An engine that wraps
+    /// another one should forward this call.
+    fn separated_name(&self) -> Result<Option<PathBuf>> {
         Ok(None)
     }
 
@@ -277,6 +288,12 @@ pub trait Snapshot: Send + Sync + Debug {
             }
         }
         Ok(())
+    }
+
+    /// Whether its lookups never wait for the disk within `cached::attempt`.
+    #[doc(hidden)]
+    fn checks_cache(&self) -> bool {
+        false
     }
 
     /// Whether [`visit_located`](Self::visit_located) uses its locators, so that keeping them is worth the memory.

@@ -72,6 +72,9 @@ pub enum ErrorKind {
     Superseded,
     /// Writes cannot be committed, because they are above the [commit limit](crate::Backend::set_commit_limit).
     AboveCommitLimit,
+    /// A read that must not wait for the disk has met data that is not cached.
+    #[doc(hidden)]
+    WouldBlock,
     /// The engine is read-only.
     ReadOnly {
         /// The file.
@@ -122,6 +125,7 @@ impl fmt::Display for ErrorKind {
             Self::AboveCommitLimit => {
                 f.write_str("the log entries of pending writes are not durable yet")
             }
+            Self::WouldBlock => f.write_str("the data is not cached"),
             Self::ReadOnly { path } => write!(f, "{}: opened read-only", path.display()),
             Self::Invalid { what } => write!(f, "invalid input: {what}"),
             Self::Unsupported { what } => write!(f, "not supported by this engine: {what}"),

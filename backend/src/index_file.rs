@@ -28,6 +28,12 @@ pub trait IndexFile: Send + Sync + Debug {
     /// Makes the contents durable.
     fn sync_data(&self) -> io::Result<()>;
 
+    /// Like [`sync_data`](Self::sync_data) for one step of a long write. It then leaves the disk to requests for a while.
+    #[doc(hidden)]
+    fn sync_step(&self) -> io::Result<()> {
+        self.sync_data()
+    }
+
     /// The free space on its file system, if that is known.
     fn available_bytes(&self) -> Option<u64> {
         None

@@ -30,6 +30,8 @@
 mod batch;
 pub mod bbolt;
 mod bucket;
+#[doc(hidden)]
+pub mod cached;
 #[cfg(feature = "conformance")]
 pub mod conformance;
 mod copy;

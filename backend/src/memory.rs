@@ -184,6 +184,10 @@ impl Drop for MemorySnapshot {
 }
 
 impl Snapshot for MemorySnapshot {
+    fn checks_cache(&self) -> bool {
+        true
+    }
+
     fn buckets(&self) -> Result<Vec<Bytes>> {
         Ok(self.root.buckets.keys().cloned().collect())
     }

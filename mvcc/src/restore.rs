@@ -53,9 +53,39 @@ impl Restored {
     }
 }
 
+/// Like [`Engine::leftover_log`], but fails if a `Db`'s log may be beside another hard link, where it cannot be found.
+pub(crate) fn leftover_log(
+    engine: &dyn Engine,
+) -> varve_backend::Result<Option<std::path::PathBuf>> {
+    let log = engine.leftover_log()?;
+    let Some(path) = engine.separated_name()?.filter(|_| log.is_none()) else {
+        return Ok(log);
+    };
+    // A server writes sidecars too, but it stores a Raft index, and keeps a session ID only if it was restored from a
+    // `Db`. Older releases of `Db` store no session ID.
+    let rows = engine.snapshot()?;
+    let has = |key: &str| {
+        rows.get(schema::META, key.as_bytes())
+            .map(|value| value.is_some())
+    };
+    if path
+        .parent()
+        .is_some_and(|dir| dir.ends_with("member/snap"))
+        || (has(schema::META_CONSISTENT_INDEX)? && !has("varveSession")?)
+    {
+        return Ok(None);
+    }
+    let reason = format!(
+        "{} has other hard links, and its checksums and newest commits may be beside one of them; open that name, \
+         or copy the file to go without them",
+        path.display()
+    );
+    Err(varve_backend::Error::invalid(reason))
+}
+
 /// Only `Db::open` can apply the log that it keeps beside an engine.
 pub(crate) fn reject_leftover_log(engine: &dyn Engine) -> Result<()> {
-    let Some(path) = engine.leftover_log()? else {
+    let Some(path) = leftover_log(engine)? else {
         return Ok(());
     };
     let reason = "this log may have commits that the engine lacks; to apply them, open the database with `Db::open` \

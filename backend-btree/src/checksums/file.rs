@@ -22,6 +22,8 @@ use crate::out::is_storage_full;
 
 /// The log is rewritten once it is this much larger than twice the table.
 const SLACK_BYTES: u64 = 64 << 10;
+/// The step by which a derived log grows.
+const GROWTH_BYTES: usize = 16 << 10;
 /// Walking a smaller tree takes less time than the commit that would avoid it.
 const MIN_CHECKPOINT_PAGES: u64 = 256;
 /// The most commits between two attempts to rewrite a suspended log. Each attempt encodes the whole table.
@@ -98,13 +100,13 @@ pub(crate) struct ChecksumFile {
     log: Option<Log>,
     /// The token of the newest commit; 0 if it has none.
     token: u64,
-    /// Whether the log also stores meta pages, free pages and checkpoints.
-    is_standalone: bool,
+    /// See [`Checksums::Required`](crate::Checksums::Required).
+    is_required: bool,
     /// The newest copy, which a rewrite keeps.
     meta_copy: Option<MetaCopy>,
     /// The stamp of the newest stored commit, which a rewrite keeps too.
     stamp: Option<Stamp>,
-    /// `None` if the next commit of a standalone file has to write a complete one.
+    /// `None` if the next commit has to write a complete one.
     checkpoint: Option<Checkpoint>,
     wants_checkpoint: bool,
     /// That of the newest stored commit.
@@ -117,14 +119,14 @@ pub(crate) struct ChecksumFile {
 }
 
 impl ChecksumFile {
-    pub(crate) fn new(fs: DynFs, database: &Path, is_standalone: bool) -> Self {
+    pub(crate) fn new(fs: DynFs, database: &Path, is_required: bool) -> Self {
         Self {
             fs,
             path: Sidecar::Checksums.of(database),
             temporary: Sidecar::NewChecksums.of(database),
             log: None,
             token: 0,
-            is_standalone,
+            is_required,
             meta_copy: None,
             stamp: None,
             checkpoint: None,
@@ -138,7 +140,7 @@ impl ChecksumFile {
     }
 
     pub(crate) fn new_table(&self) -> Table {
-        Table::new(self.is_standalone)
+        Table::new(self.is_required)
     }
 
     fn open(&self, path: &Path, options: OpenOptions) -> Result<LogFile> {
@@ -160,8 +162,8 @@ impl ChecksumFile {
             OpenOptions::read_write()
         };
         let log = self.open(&self.path, options)?;
-        let from = |offset| replay(&log, offset, (commit.token, pages), self.is_standalone);
-        let checkpoint = Some(commit.checkpoint).filter(|at| *at > 0 && self.is_standalone);
+        let from = |offset| replay(&log, offset, (commit.token, pages), self.is_required);
+        let checkpoint = Some(commit.checkpoint).filter(|at| *at > 0 && self.is_required);
         let replayed = match checkpoint.map(from) {
             Some(Ok(replayed)) => replayed,
             _ => from(0)?,
@@ -272,7 +274,7 @@ impl ChecksumFile {
     /// Call this before closing. Returns whether one more commit would spare the next opening much work, or store what
     /// `summary` has learned from repacking and merging.
     pub(crate) fn prepare_last_commit(&mut self, summary: Summary) -> bool {
-        let Some((_, end)) = self.log.as_ref().filter(|_| self.is_standalone) else {
+        let Some((_, end)) = self.log.as_ref().filter(|_| self.is_required) else {
             return false;
         };
         self.wants_checkpoint = match &self.checkpoint {
@@ -292,18 +294,20 @@ impl ChecksumFile {
             Some((log, end)) if end <= limit => (log, end),
             old => {
                 previous.table.read_all(pages)?;
-                let space = self.is_standalone.then_some(previous);
-                self.rewrite((previous.table, pages), space, old)?
+                self.rewrite((previous.table, pages), Some(previous), old)?
             }
         };
         let is_due = |old: &Checkpoint| {
             (self.wants_checkpoint && old.end + MIN_TAIL_BYTES < end) || old.is_outdated(end, pages)
         };
-        let mut with_checkpoint = self.is_standalone && self.checkpoint.as_ref().is_none_or(is_due);
+        // A derived log is always read from its start, so it needs only one checkpoint, for the live pages.
+        let mut with_checkpoint =
+            (self.checkpoint.as_ref()).is_none_or(|old| self.is_required && is_due(old));
         loop {
             let checkpoint = with_checkpoint.then_some(previous);
             let error = match self.append(Writer::at(&log, end), checkpoint, commit) {
                 Ok(end) => {
+                    self.extend(&log, end);
                     self.log = Some((log, end));
                     return Ok(LogRef {
                         token: self.token,
@@ -324,6 +328,16 @@ impl ChecksumFile {
         }
     }
 
+    /// Writes zeros ahead of a derived log, because a sync that changes the length also commits the file system's journal.
+    /// A required log must end with its last record, which proves that no commit is lost.
+    fn extend(&self, LogFile { file, .. }: &LogFile, end: u64) {
+        if !self.is_required && end > GROWTH_BYTES as u64 && file.len().is_ok_and(|len| len <= end)
+        {
+            // The next commit reports a lasting error.
+            drop(file.write_all_at(&[0; GROWTH_BYTES], end));
+        }
+    }
+
     /// Returns the new end of the log. Changes nothing in memory unless it succeeds.
     fn append(
         &mut self,
@@ -335,23 +349,20 @@ impl ChecksumFile {
         let write = |previous: Previous<'_>| Checkpoint::write(&mut writer, old, previous.parts());
         let checkpoint = checkpoint.map(write).transpose()?;
 
-        let summary = self.is_standalone.then_some(commit.summary);
-        let freed = if self.is_standalone {
-            commit.freed
-        } else {
-            &[]
-        };
         let stamped = stamp::entries(commit.stamp.as_ref());
         let entries = commit.written.iter().copied().chain(stamped);
-        let entries = entries.chain(freed_entries(freed));
-        let entries = entries.chain(summary.into_iter().flat_map(Summary::entries));
+        let entries = entries.chain(freed_entries(commit.freed));
+        let entries = entries.chain(commit.summary.entries());
         let token = next_token(self.token, entries.clone());
-        let copy = summary.map(|_| MetaCopy::new(self.token, commit.meta));
+        let copy = self
+            .is_required
+            .then(|| MetaCopy::new(self.token, commit.meta));
         let copied = copy.into_iter().flat_map(MetaCopy::entries);
         let end = writer.commit(token, entries.chain(copied))?;
 
         (self.token, self.meta_copy, self.stamp) = (token, copy, commit.stamp);
-        (self.summary, self.status, self.wants_checkpoint) = (summary, Status::Current, false);
+        (self.summary, self.status, self.wants_checkpoint) =
+            (Some(commit.summary), Status::Current, false);
         (self.unstored_commits, self.write_error) = (0, None);
         self.checkpoint = checkpoint.or(self.checkpoint.take());
         if let Some(checkpoint) = &mut self.checkpoint {
@@ -372,13 +383,13 @@ impl ChecksumFile {
         commit: Commit<'_>,
         is_reclaim: bool,
     ) -> Result<LogRef> {
-        let is_retry_due = self.is_standalone
+        let is_retry_due = self.is_required
             || self.unstored_commits.is_power_of_two()
             || self.unstored_commits.is_multiple_of(MAX_RETRY_COMMITS);
         // A reclaim calls `resume` once it has freed space.
         if self.status != Status::Suspended || (is_retry_due && !is_reclaim) {
             match self.commit(previous, commit) {
-                Err(error) if !self.is_standalone || (is_reclaim && is_storage_full(&error)) => {
+                Err(error) if !self.is_required || (is_reclaim && is_storage_full(&error)) => {
                     drop(self.fs.remove_file(&self.temporary));
                     self.write_error = Some(error);
                 }

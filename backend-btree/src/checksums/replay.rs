@@ -56,7 +56,7 @@ pub(super) fn replay(
                 space.read(entry);
             }
         }
-        if is_standalone && let Some(directory) = Directory::decode(&record) {
+        if let Some(directory) = Directory::decode(&record) {
             space = Some(SpaceReader::new(directory.page_map));
         }
         if record.token != 0 {

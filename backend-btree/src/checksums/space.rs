@@ -1,4 +1,4 @@
-//! The use of the file's pages, as the checksum log of a standalone file stores it (`docs/formats/btree.md`).
+//! The use of the file's pages, as the checksum log stores it (`docs/formats/btree.md`).
 //!
 //! A checkpoint has the live pages. Each commit adds the runs that it writes, removes those that it frees, and ends with a
 //! summary. A commit without a summary is from a program that does not record all of that.

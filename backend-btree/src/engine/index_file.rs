@@ -60,6 +60,10 @@ impl IndexFile for Opened {
         self.0.set_len(len)
     }
 
+    fn sync_step(&self) -> io::Result<()> {
+        varve_vfs::IoBudget::shared().sync_step(&*self.0)
+    }
+
     fn sync_data(&self) -> io::Result<()> {
         self.0.sync_data()
     }

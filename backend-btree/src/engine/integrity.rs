@@ -1,51 +1,18 @@
 //! Opening a file with checksums, and scrubbing it.
-use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend::bbolt::{Meta, PageHeader};
 use varve_backend::{Error, Result, ScrubPosition};
-use varve_vfs::{DynFs, read_uncached};
+use varve_vfs::read_uncached;
 
-use super::{BtreeEngine, Mode, Writer, sidecar};
+use super::{BtreeEngine, Writer, sidecar};
 use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::checksums::{Table, prefix};
-use crate::options::BtreeOptions;
+use crate::options::Checksums;
 use crate::page::{Pages, corrupt};
 use crate::walk::{PageSet, claim, each_run};
 
 impl BtreeEngine {
-    /// Like [`open`](Self::open), and verifies each page that is read against a checksum in the file `<path>.sums`.
-    ///
-    /// The database stays in bbolt's format. If it was last written without checksums, by etcd for example, this reads the
-    /// whole file to compute them; a read-only engine continues without them.
-    ///
-    /// If `<path>.sums` cannot be written, commits still succeed and reads are still verified. The file is rewritten as soon
-    /// as possible. Until then, reopening computes new checksums and finds no [stamp](varve_backend::Stamp).
-    pub fn open_with_checksums(
-        fs: DynFs,
-        path: impl AsRef<Path>,
-        options: BtreeOptions,
-    ) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, Mode::Checksums)
-    }
-
-    /// Like [`open_with_checksums`](Self::open_with_checksums), for a file whose commits cannot be replayed from elsewhere.
-    ///
-    /// Each commit also stores a copy of its meta page in `<path>.sums`, without an extra sync. If the newest meta page is
-    /// corrupt, opening uses that copy instead of falling back to the previous commit.
-    ///
-    /// That file also gets the free pages and an index, so opening reads little at any size, even after a crash. Checksums are
-    /// read on first use, and a corrupt one then fails that read.
-    ///
-    /// Its snapshots also use [row locators](varve_backend::Locator), for 8 bytes of memory per page that is used.
-    pub fn open_standalone(
-        fs: DynFs,
-        path: impl AsRef<Path>,
-        options: BtreeOptions,
-    ) -> Result<Self> {
-        Self::open_as(fs, path.as_ref(), options, Mode::Standalone)
-    }
-
     /// Why [`open_with_checksums`](Self::open_with_checksums) could not use `<path>.sums`, although the database was
     /// last written with checksums. Pages that were corrupt by then cannot be detected.
     pub fn checksum_file_error(&self) -> Option<&Error> {
@@ -69,7 +36,7 @@ impl BtreeEngine {
         from: ScrubPosition,
         max_bytes: u64,
     ) -> Result<Option<ScrubPosition>> {
-        if from.offset == 0 && self.registry.newest().pages.generations.is_none() {
+        if from.offset == 0 && self.checksums == Checksums::Derived {
             self.resume_checksums(&mut self.writer.lock())?;
         }
         // A slow read must not keep pages from being reused. A mismatch may then be a reused page, and counts only if a
@@ -105,7 +72,7 @@ impl BtreeEngine {
         };
         // A standalone file has no other copy to be compared with once its checksums are lost.
         if from.offset == 0
-            && pages.generations.is_some()
+            && self.checksums == Checksums::Required
             && let Some(checksums) = &writer.checksums
         {
             checksums.verify(pages.high_water)?;

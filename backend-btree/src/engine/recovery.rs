@@ -11,6 +11,7 @@ use varve_vfs::File;
 use super::{BtreeEngine, Writer};
 use crate::checksums::file::{ChecksumFile, LogRef};
 use crate::open::{Opened, check_meta};
+use crate::options::Checksums;
 
 /// The reference to the checksum log that follows `meta` in its page.
 pub(super) fn log_ref(file: &dyn File, meta: &Meta, path: &Path) -> Result<LogRef> {
@@ -74,7 +75,6 @@ impl BtreeEngine {
         if !writer.needs_sync {
             return Ok(());
         }
-        let is_standalone = self.registry.newest().pages.generations.is_some();
         let sync = || {
             // A page whose sync has failed must be written again.
             for offset in [0, self.page_size] {
@@ -84,7 +84,7 @@ impl BtreeEngine {
             }
             self.file.sync_data()?;
             // The checksum file may have been renamed. The other modes recompute an outdated one.
-            if is_standalone {
+            if self.checksums == Checksums::Required {
                 self.fs.sync_dir(&varve_vfs::parent_dir(&self.path))?;
             }
             Ok(())

@@ -1,6 +1,6 @@
 //! Finds the free pages of a file that was opened for writing.
 //!
-//! They come from the checksum log of a standalone file, from the freelist sidecar, or else from a walk of the tree.
+//! They come from the checksum log, from the freelist sidecar, or else from a walk of the tree.
 use varve_backend::Result;
 use varve_backend::bbolt::{Meta, NO_FREELIST};
 

@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use varve_backend::{Error, Result};
 
 use super::{BtreeEngine, Writer};
+use crate::options::Checksums;
 use crate::out::grown_len;
 use crate::readers::State;
 use crate::relocate::Planner;
@@ -57,7 +58,7 @@ impl BtreeEngine {
     /// Whether space that the file gives up may not come back. The program that has filled the disk would take it, and
     /// only a standalone file has a reserve.
     pub(super) fn must_keep_space(&self) -> bool {
-        self.registry.newest().pages.generations.is_none()
+        self.checksums != Checksums::Required
             && matches!(
                 varve_vfs::available_bytes(&*self.file),
                 Ok(Some(..NEARLY_FULL_BYTES))

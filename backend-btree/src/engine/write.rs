@@ -11,6 +11,7 @@ use crate::checksums::space::Summary;
 use crate::commit::Tx;
 use crate::freelist::Run;
 use crate::live::LivePages;
+use crate::options::Checksums;
 use crate::out::{Out, Target, is_storage_full};
 use crate::page::Pages;
 use crate::readers::State;
@@ -119,7 +120,6 @@ impl BtreeEngine {
         let space = (&mut writer.free, &writer.live);
         let mut tx = Tx::new(&state.pages, space, &self.options, request.rewrites, out);
         tx.page_limit = request.page_limit.unwrap_or(u64::MAX);
-        let is_standalone = state.pages.generations.is_some();
         let len_before = self.file_len.load(Ordering::Relaxed);
         let is_reclaim = request.page_limit.is_some();
         let root = match tx.write_tree(state.meta.root, request.batch) {
@@ -173,7 +173,7 @@ impl BtreeEngine {
                 return Err(error);
             }
             prepared => prepared.and_then(|(meta, log)| {
-                writer.needs_meta = is_standalone && log.token == 0;
+                writer.needs_meta = self.checksums == Checksums::Required && log.token == 0;
                 let written = tx.out.checksums.as_deref().unwrap_or_default();
                 Ok((meta, self.finish(&state, &meta, log, written)?))
             }),

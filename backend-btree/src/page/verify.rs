@@ -54,7 +54,7 @@ impl Node<'_> {
 
     #[inline(never)]
     fn verify_and_cache_groups(&self, table: &Table) -> Result<()> {
-        self.load(&(0..self.end));
+        self.load(&(0..self.end))?;
         // In the opposite order, a bit that flipped between the two steps would be cached as valid.
         let checksums: [_; GROUPS] = std::array::from_fn(|group| self.group_checksum(group));
         self.pages.verify(self.id(), &self.page)?;
@@ -100,6 +100,7 @@ impl Node<'_> {
             let entry = self.leaf_entry(index)?;
             (start, end) = (start.min(entry.key.start), end.max(entry.value.end));
         }
+        self.load(&(start..end)).ok()?;
         crc.update(self.page.get(start..end)?);
         Some((crc.finalize(), start..end))
     }

@@ -127,6 +127,8 @@ impl Index {
         };
         // In this order, a bit that flips in the map meanwhile cannot enter the checksums of the pages.
         let index = parse();
+        // Tails that were only cold must not be remembered as corrupt.
+        varve_backend::cached::check_not_missed()?;
         file.verify(&block, extent.offset, "index checksum")?;
         index.ok_or_else(|| malformed(file, extent.offset))
     }

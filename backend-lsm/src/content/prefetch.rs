@@ -21,7 +21,7 @@ impl Content {
     /// Starts loading the cells that probably hold the ascending `keys`, of which there are about `count`. Makes no
     /// system call if they are cached.
     pub(crate) fn prefetch<'k>(&self, count: usize, keys: impl Iterator<Item = &'k [u8]>) {
-        if count < MIN_KEYS {
+        if count < MIN_KEYS || !varve_backend::cached::may_block() {
             return;
         }
         let (mut is_cold, wary) = (false, WARY.get());

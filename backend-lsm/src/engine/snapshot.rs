@@ -32,6 +32,10 @@ impl Drop for LsmSnapshot {
 }
 
 impl Snapshot for LsmSnapshot {
+    fn checks_cache(&self) -> bool {
+        true
+    }
+
     fn buckets(&self) -> Result<Vec<Bytes>> {
         let names = self.version.buckets.iter().map(|(name, _)| name.clone());
         Ok(names.collect())

@@ -132,6 +132,16 @@ impl<'a> Guard<'a> {
         self.own_view().get(bucket, key)
     }
 
+    /// Like [`View::get_many`], including this guard's writes.
+    #[doc(hidden)]
+    pub fn get_many<K: AsRef<[u8]>>(
+        &self,
+        bucket: Bucket,
+        keys: &[K],
+    ) -> Result<Vec<Option<Bytes>>> {
+        self.own_view().get_many(bucket, keys)
+    }
+
     /// Scans a range, including this guard's writes.
     pub fn scan(
         &self,

@@ -50,6 +50,7 @@ impl Owner {
     #[cold]
     pub(super) fn tell(&self, error: &Error) {
         if error.is_failure()
+            && crate::cached::check_not_missed().is_ok()
             && let Some(shared) = self.shared.upgrade()
             && !shared.tolerates(error)
             && shared.keep_failure(Some(self.swaps), error)

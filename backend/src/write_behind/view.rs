@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::Published;
 use super::layer::{Layer, Resume, Source};
-use crate::{Bucket, Direction, KeyRange, Locator, Op, Result, Scan, Snapshot};
+use crate::{Bucket, Direction, KeyRange, Locator, Op, Result, Scan, Snapshot, cached};
 
 /// A point-in-time view of a backend, including uncommitted batches.
 ///
@@ -32,6 +32,13 @@ impl View {
         Self { published, seq }
     }
 
+    /// The engine's snapshot, for a lookup.
+    fn stored(&self) -> Result<&dyn Snapshot> {
+        let snapshot = &*self.published.snapshot;
+        cached::check(|_| (!snapshot.checks_cache()).then_some(cached::Miss::Unknown))?;
+        Ok(snapshot)
+    }
+
     /// Returns a key's value, or `None` if the key or bucket is missing.
     pub fn get(&self, bucket: Bucket, key: &[u8]) -> Result<Option<Bytes>> {
         for layer in &self.published.layers {
@@ -41,9 +48,7 @@ impl View {
                 None => {}
             }
         }
-        self.published
-            .owner
-            .heard(self.published.snapshot.get(bucket, key))
+        self.published.owner.heard(self.stored()?.get(bucket, key))
     }
 
     /// Calls `look` once with a key's value and returns `true`, or returns `false` if the key or
@@ -66,7 +71,7 @@ impl View {
         }
         self.published
             .owner
-            .heard(self.published.snapshot.get_with(bucket, key, look))
+            .heard(self.stored()?.get_with(bucket, key, look))
     }
 
     /// Returns the result of [`get`](Self::get) for each key. It accesses each uncommitted batch
@@ -82,7 +87,11 @@ impl View {
         }
         let unanswered = keys.iter().zip(&answers).filter(|(_, a)| a.is_none());
         let unanswered: Vec<&[u8]> = unanswered.map(|(key, _)| key.as_ref()).collect();
-        let stored = self.published.snapshot.get_many(bucket, &unanswered);
+        let stored = if unanswered.is_empty() {
+            Ok(Vec::new())
+        } else {
+            cached::get_many(self.stored()?, bucket, &unanswered)
+        };
         let mut stored = self.published.owner.heard(stored)?.into_iter();
         let values = answers.into_iter().map(|answer| match answer {
             Some(Op::Put(value)) => Some(value),
@@ -113,10 +122,7 @@ impl View {
         }
         let unanswered: Vec<&[u8]> = positions.iter().map(|at| keys[*at].as_ref()).collect();
         let mut look = |at: usize, value: &[u8]| look(positions[at], value);
-        let visited = self
-            .published
-            .snapshot
-            .visit_many(bucket, &unanswered, &mut look);
+        let visited = self.stored()?.visit_many(bucket, &unanswered, &mut look);
         self.published.owner.heard(visited)
     }
 
@@ -172,6 +178,7 @@ impl View {
         range: &KeyRange,
         direction: Direction,
     ) -> Result<ViewScan<'_>> {
+        cached::require_blocking()?;
         let layers = self.layer_scans(bucket, range).collect();
         let snapshot = &self.published.snapshot;
         let engine = self
@@ -208,6 +215,7 @@ impl View {
         direction: Direction,
         visitor: &mut dyn FnMut(&[u8], &[u8]) -> bool,
     ) -> Result<()> {
+        cached::require_blocking()?;
         if self.layer_scans(bucket, range).next().is_none() {
             let snapshot = &self.published.snapshot;
             return self

@@ -182,7 +182,7 @@ fn opener(kind: EngineKind) -> Option<Opener> {
             let engine = Arc::new(BtreeEngine::open_standalone(Arc::clone(fs), path, options)?);
             reject_unusable_checksums(&engine)?;
             // This fails if the log may be beside another hard link.
-            engine.leftover_log()?;
+            crate::restore::leftover_log(&*engine)?;
             // The file stays complete by itself if it may be meant for etcd, or be opened by another name.
             let has_log = !access.is_file && !access.is_linked;
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, has_log);

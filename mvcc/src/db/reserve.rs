@@ -37,11 +37,13 @@ fn base_margin(database_bytes: u64) -> u64 {
 
 /// The base, plus an eighth of a small database, or 4 MiB and 0.4% of a large one.
 ///
-/// The LSM engine frees a file only after copying its live rows, for which its own reserve provides a tenth of the data.
-fn margin_for(database_bytes: u64, relocation_bytes: u64) -> u64 {
+/// The LSM engine frees a file only after copying its live rows, for which its own reserve provides some space.
+fn margin_for(database_bytes: u64, relocation_bytes: u64, reserve_percent: u64) -> u64 {
     let deletions = (database_bytes / 8).min((4 << 20) + database_bytes / 256);
     let copies = relocation_bytes.min(LSM_FILE_BYTES);
-    base_margin(database_bytes) + deletions + copies.saturating_sub(database_bytes / 10)
+    base_margin(database_bytes)
+        + deletions
+        + copies.saturating_sub(database_bytes * reserve_percent / 100)
 }
 
 /// An upper estimate of the space that a commit needs in the engine.
@@ -99,6 +101,8 @@ struct State {
     database_bytes: u64,
     /// See [`Engine::relocation_bytes`].
     relocation_bytes: u64,
+    /// See [`Engine::reserve_percent`].
+    reserve_percent: u64,
     /// False for a database that was opened on a full disk without a margin.
     has_had_margin: bool,
     /// The claim of each revision that the engine lacks, oldest first.
@@ -112,7 +116,13 @@ impl State {
     /// eighth more.
     fn need(&self, claimed: u64) -> u64 {
         let relocation = self.relocation_bytes + if self.is_lsm { claimed } else { 0 };
-        claimed + claimed / 8 + margin_for(self.database_bytes + claimed, relocation)
+        claimed
+            + claimed / 8
+            + margin_for(
+                self.database_bytes + claimed,
+                relocation,
+                self.reserve_percent,
+            )
     }
 
     fn grow(&mut self, len: u64) -> Result<()> {
@@ -194,6 +204,7 @@ impl Reserve {
         };
         state.drop_claims_up_to(in_engine);
         (state.database_bytes, state.relocation_bytes) = sizes;
+        state.reserve_percent = engine.reserve_percent();
         let need = state.need(state.claimed);
         if state.len > 2 * need + MAX_SURPLUS_BYTES {
             state.trim();
@@ -263,6 +274,7 @@ mod file {
                 is_lsm,
                 database_bytes: 0,
                 relocation_bytes: 0,
+                reserve_percent: 0,
                 has_had_margin: false,
                 claims: VecDeque::new(),
                 claimed: 0,

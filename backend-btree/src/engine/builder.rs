@@ -1,0 +1,80 @@
+//! The one way to open an engine. The constructors are shorthands for it.
+use std::path::Path;
+
+use varve_backend::Result;
+use varve_vfs::DynFs;
+
+use super::BtreeEngine;
+use crate::options::{BtreeOptions, Checksums};
+
+/// Opens a [`BtreeEngine`].
+///
+/// ```
+/// # let scratch = tempfile::tempdir().unwrap();
+/// # let path = scratch.path().join("db");
+/// use varve_backend_btree::vfs::RealFs;
+/// use varve_backend_btree::{BtreeEngine, Checksums};
+///
+/// let db = BtreeEngine::builder().checksums(Checksums::Required).open(RealFs::shared(), path)?;
+/// assert!(db.check().is_sound());
+/// # Ok::<(), varve_backend::Error>(())
+/// ```
+#[derive(Clone, Debug, Default)]
+#[must_use]
+pub struct BtreeBuilder {
+    pub(super) options: BtreeOptions,
+    pub(super) checksums: Checksums,
+    pub(super) row_locators: bool,
+}
+
+impl BtreeBuilder {
+    /// Replaces the default options.
+    pub fn options(self, options: BtreeOptions) -> Self {
+        Self { options, ..self }
+    }
+
+    /// Sets whether pages are verified against the file `<path>.sums`. By default, they are not.
+    pub fn checksums(self, checksums: Checksums) -> Self {
+        Self { checksums, ..self }
+    }
+
+    /// Makes snapshots use [row locators](varve_backend::Locator), for 8 bytes of memory per page that is used.
+    pub fn row_locators(self, row_locators: bool) -> Self {
+        Self {
+            row_locators,
+            ..self
+        }
+    }
+
+    /// Opens or creates the file at `path`. Fails like [`BtreeEngine::open`].
+    pub fn open(self, fs: DynFs, path: impl AsRef<Path>) -> Result<BtreeEngine> {
+        BtreeEngine::open_as(fs, path.as_ref(), self)
+    }
+}
+
+impl BtreeEngine {
+    /// Starts with the default options, and without checksums.
+    pub fn builder() -> BtreeBuilder {
+        BtreeBuilder::default()
+    }
+
+    /// Like [`open`](Self::open), with [`Checksums::Derived`].
+    pub fn open_with_checksums(
+        fs: DynFs,
+        path: impl AsRef<Path>,
+        options: BtreeOptions,
+    ) -> Result<Self> {
+        let builder = Self::builder().checksums(Checksums::Derived);
+        builder.options(options).open(fs, path)
+    }
+
+    /// Like [`open`](Self::open), with [`Checksums::Required`] and [row locators](BtreeBuilder::row_locators).
+    pub fn open_standalone(
+        fs: DynFs,
+        path: impl AsRef<Path>,
+        options: BtreeOptions,
+    ) -> Result<Self> {
+        let builder = Self::builder().checksums(Checksums::Required);
+        builder.row_locators(true).options(options).open(fs, path)
+    }
+}
