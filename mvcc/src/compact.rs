@@ -89,6 +89,9 @@ fn try_step(core: &Core) -> Result<Stepped> {
                 is_deleting: false,
             });
         };
+        if !crate::seeded::compacts_before_delivery() {
+            core.hub.release_rows(job.at);
+        }
         core.report(CompactionStep::Started { revision: job.at });
         *running = Some(Run {
             job,

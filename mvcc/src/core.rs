@@ -36,10 +36,10 @@ pub(crate) struct Core {
     /// A reader has taken a picture since the last transaction looked.
     asked: AtomicBool,
     pub lessor: Lessor,
-    pub hub: Hub,
+    pub hub: Arc<Hub>,
     pub compactor: Compactor,
     pub hashes: CompactionHashes,
-    pub signal: Signal,
+    pub signal: Arc<Signal>,
     pub checkpoints: Checkpoints,
     pub counters: Counters,
 }
@@ -90,6 +90,9 @@ const EXPECT_READERS: usize = 32;
 
 /// Delivering the events of this many writes, and freeing what they replaced, takes too long for readers to wait.
 const LARGE_WRITES: usize = 4096;
+
+/// How often a reader that waits for the writer's lock checks whether it still needs it.
+const PUBLICATION_POLL: std::time::Duration = std::time::Duration::from_micros(50);
 
 /// What only the writer changes.
 #[derive(Debug)]
@@ -162,19 +165,24 @@ impl Core {
         writer: Writer,
         lessor: Lessor,
     ) -> Self {
-        let latest = writer.latest(true);
+        let (latest, signal) = (writer.latest(true), Arc::default());
         Self {
+            hub: Hub::new(
+                writer.revision,
+                &options,
+                backend.clone(),
+                Arc::clone(&signal),
+            ),
             backend,
             standing: Standing::of(&latest),
             latest: RwLock::new(latest),
             asked: AtomicBool::new(false),
-            hub: Hub::new(writer.revision, &options.watch),
             checkpoints: Checkpoints::new(role),
             writer: Mutex::new(writer),
             lessor,
             compactor: Compactor::default(),
             hashes: CompactionHashes::default(),
-            signal: Signal::default(),
+            signal,
             counters: Counters::default(),
             options,
         }
@@ -198,9 +206,19 @@ impl Core {
     /// Leaves a picture for readers who come while the writer is busy for long. Only between
     /// transactions, or before the first change of one.
     pub(crate) fn publish_ahead(&self, writer: &Writer) {
-        if self.latest.read().picture.is_none() {
+        if self.blocks_readers() {
             self.publish_as(writer, true);
         }
+    }
+
+    /// Whether a new reader would wait for the writer's lock.
+    pub(crate) fn blocks_readers(&self) -> bool {
+        self.latest.read().picture.is_none()
+    }
+
+    /// Whether a reader is waiting for the writer's lock.
+    pub(crate) fn has_blocked_reader(&self) -> bool {
+        self.asked.load(Ordering::Relaxed) && self.blocks_readers()
     }
 
     /// Takes the picture back if no reader has it, so that the open transaction copies no nodes. Readers then wait for its
@@ -253,13 +271,18 @@ impl Core {
 
     /// What the last ended transaction left.
     pub(crate) fn published(&self) -> Arc<Published> {
-        if let Some(picture) = self.left_picture() {
-            return picture;
+        loop {
+            if let Some(picture) = self.left_picture() {
+                return picture;
+            }
+            // A writer that is about to read the disk publishes without releasing its lock.
+            if let Some(writer) = self.writer.try_lock_for(PUBLICATION_POLL) {
+                self.publish_ahead(&writer);
+                return self
+                    .left_picture()
+                    .expect("only the writer takes the picture away, and it is locked");
+            }
         }
-        let writer = self.writer.lock();
-        self.publish_ahead(&writer);
-        self.left_picture()
-            .expect("only the writer takes the picture away, and it is locked")
     }
 
     fn left_picture(&self) -> Option<Arc<Published>> {
@@ -311,6 +334,7 @@ impl Core {
 
     /// One step of catching up; true when something was done.
     pub(crate) fn step_watchers(&self) -> bool {
-        catch_up::step(&self.hub, &self.options.watch, || self.read_view())
+        let has_delivered = self.hub.flush();
+        catch_up::step(&self.hub, &self.options.watch, || self.read_view()) || has_delivered
     }
 }

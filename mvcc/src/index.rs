@@ -80,6 +80,21 @@ pub(crate) struct Row<'a> {
     pub weight: u32,
 }
 
+/// The put that a write has overwritten or deleted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Replaced {
+    pub revision: Revision,
+    /// The size of its record in a response.
+    pub weight: u32,
+}
+
+impl Replaced {
+    fn of(last: Entry, weight: u32) -> Option<Self> {
+        let revision = last.found()?.revision;
+        Some(Self { revision, weight })
+    }
+}
+
 impl Index {
     /// An empty index that stays in memory.
     pub(crate) fn new() -> Self {
@@ -127,7 +142,7 @@ impl Index {
         revision: Revision,
         unleased: bool,
         record: impl FnOnce(Found) -> u32,
-    ) -> Loaded<()> {
+    ) -> Loaded<Option<Replaced>> {
         self.write(key, |last| {
             let entry = match last {
                 Some(last) => last.next_put(revision),
@@ -136,12 +151,11 @@ impl Index {
             let entry = entry.with_unleased(unleased).with_value(value);
             let found = entry.found().expect("it is a put");
             Some((entry, record(found)))
-        })?;
-        Ok(())
+        })
     }
 
-    /// Adds a deletion. False, and no change, when there is nothing to delete.
-    pub(crate) fn tombstone(&mut self, key: &[u8], revision: Revision) -> Loaded<bool> {
+    /// Adds a deletion. `None`, and no change, when there is nothing to delete.
+    pub(crate) fn tombstone(&mut self, key: &[u8], revision: Revision) -> Loaded<Option<Replaced>> {
         self.write(key, |last| {
             let live = last.is_some_and(|last| !last.is_tombstone());
             live.then(|| (Entry::tombstone(revision), 0))
@@ -153,13 +167,16 @@ impl Index {
     pub(crate) fn tombstone_range(
         &mut self,
         bounds: Bounds<'_>,
-        mut revision: impl FnMut(&[u8]) -> Revision,
+        mut revision: impl FnMut(&[u8], Option<Replaced>) -> Revision,
     ) -> Loaded<()> {
         let mut whole = Vec::new();
-        self.tree.retire(bounds, &mut |key, slot| {
+        self.tree.retire(bounds, &mut |key, slot, weight| {
             key.copy_to(&mut whole);
             self.usage.grow(WRITE_BYTES);
-            slot.pushed(Entry::tombstone(revision(&whole)))
+            let replaced = slot
+                .write_at(i64::MAX)
+                .and_then(|last| Replaced::of(last, weight));
+            slot.pushed(Entry::tombstone(revision(&whole, replaced)))
         })
     }
 
@@ -181,32 +198,35 @@ impl Index {
         })
     }
 
-    /// Adds the write that `next` makes of the newest one so far, with its weight. Returns whether it made one.
+    /// Adds the write that `next` makes of the newest one so far, with its weight. Returns the put that it replaces.
     /// An error comes before that call.
     fn write(
         &mut self,
         key: &[u8],
         next: impl FnOnce(Option<Entry>) -> Option<(Entry, u32)>,
-    ) -> Loaded<bool> {
+    ) -> Loaded<Option<Replaced>> {
         let (place, was) = self.tree.find(key)?;
+        let mut replaced = None;
         let (slot, weight) = match was {
             None => {
                 let Some((entry, weight)) = next(None) else {
-                    return Ok(false);
+                    return Ok(None);
                 };
                 self.usage.grow(key.len());
                 (Slot::of(entry), weight)
             }
-            Some((slot @ Slot::One(one), _)) => {
+            Some((slot @ Slot::One(one), weighed)) => {
+                replaced = Replaced::of(one.entry(), weighed);
                 let Some((entry, weight)) = next(Some(one.entry())) else {
-                    return Ok(false);
+                    return Ok(None);
                 };
                 (slot.pushed(entry), weight)
             }
             Some((Slot::Many(history, due), weighed)) => {
                 let mut versions = history.lock();
+                replaced = Replaced::of(versions.last(), weighed);
                 let Some((entry, weight)) = next(Some(versions.last())) else {
-                    return Ok(false);
+                    return Ok(None);
                 };
                 versions.push(entry);
                 // Only the two oldest writes decide when a key is due.
@@ -218,7 +238,7 @@ impl Index {
                     self.tree
                         .update(&place, main, found.version, (weighed, weight));
                     self.usage.grow(WRITE_BYTES / 2);
-                    return Ok(true);
+                    return Ok(replaced);
                 }
                 let slot = Slot::Many(Arc::clone(history), new_due.unwrap_or(*due));
                 (slot, weight)
@@ -226,7 +246,7 @@ impl Index {
         };
         self.usage.grow(WRITE_BYTES);
         self.tree.insert_at(&place, key, slot, weight);
-        Ok(true)
+        Ok(replaced)
     }
 
     /// Forgets a part of what a compaction at `at` removes: touches at most `limit` keys and adds the rows that die to

@@ -40,6 +40,8 @@ mod restore;
 mod revision;
 mod rows;
 pub mod schema;
+#[doc(hidden)]
+pub mod seeded;
 mod signal;
 mod stats;
 mod status;

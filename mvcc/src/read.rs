@@ -16,7 +16,7 @@ use crate::query::Query;
 use crate::range::{Located, RangeOptions, RangeResult};
 use crate::rebuild::rebuild;
 use crate::revision::{Revision, RowKeyBytes};
-use crate::rows::{Rows, load};
+use crate::rows::Rows;
 use crate::schema::KEY;
 
 /// What the last ended transaction left, published as one.
@@ -113,18 +113,6 @@ impl ReadView {
             rows: &self.view,
             revision: self.published.revision,
             compacted: self.published.compacted,
-        }
-    }
-
-    /// The pair of `key` just before main revision `main`, where it is not compacted away.
-    pub(crate) fn previous(&self, key: &[u8], main: i64) -> Result<Option<Bytes>> {
-        let at = main - 1;
-        if at < self.published.compacted {
-            return Ok(None);
-        }
-        match self.with_index(|index| index.get(key, at))? {
-            Some(found) => Ok(Some(load(&self.view, found.revision)?)),
-            None => Ok(None),
         }
     }
 

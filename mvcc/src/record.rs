@@ -333,10 +333,8 @@ pub(crate) fn event_parts(bytes: &[u8]) -> Result<EventParts, (usize, &'static s
 }
 
 /// An encoded `mvccpb.Event`: `stored` is the record of a put, or of a deletion at `revision`.
-pub(crate) fn event(row: RowKey, stored: &Bytes, key: &[u8], previous: Option<&Bytes>) -> Bytes {
-    let mut bytes = Vec::new();
-    let room = stored.len() + 32 + previous.map_or(0, |p| message_len(p.len()));
-    bytes.reserve_exact(room);
+pub(crate) fn event(row: RowKey, stored: &Bytes, key: &[u8]) -> Bytes {
+    let mut bytes = Vec::with_capacity(stored.len() + 32);
     if row.tombstone {
         bytes.extend([EVENT_TYPE, DELETE]);
         let kv = KeyValue {
@@ -348,8 +346,13 @@ pub(crate) fn event(row: RowKey, stored: &Bytes, key: &[u8], previous: Option<&B
     } else {
         put_message(EVENT_KV, stored, &mut bytes);
     }
-    if let Some(previous) = previous {
-        put_message(EVENT_PREV_KV, previous, &mut bytes);
-    }
+    bytes.into()
+}
+
+/// Adds the replaced record to an [`event`].
+pub(crate) fn with_previous(event: &[u8], previous: &[u8]) -> Bytes {
+    let mut bytes = Vec::with_capacity(event.len() + message_len(previous.len()));
+    bytes.extend_from_slice(event);
+    put_message(EVENT_PREV_KV, previous, &mut bytes);
     bytes.into()
 }

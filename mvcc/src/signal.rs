@@ -50,7 +50,7 @@ impl fmt::Debug for Signal {
 }
 
 /// A callback on the thread itself may be the caller. The panic hook has already reported any panic.
-fn join(thread: Option<JoinHandle<()>>) {
+pub(crate) fn join(thread: Option<JoinHandle<()>>) {
     if let Some(thread) = thread.filter(|other| other.thread().id() != thread::current().id()) {
         drop(thread.join());
     }

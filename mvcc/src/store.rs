@@ -76,6 +76,7 @@ struct Handle {
 
 impl Handle {
     fn stop(&self) {
+        self.core.hub.stop();
         self.core.signal.stop();
         let thread = self.background.lock().take();
         // A callback on the background thread may hold the last clone; a thread cannot join itself.
@@ -94,6 +95,7 @@ impl Drop for Handle {
     fn drop(&mut self) {
         if std::thread::panicking() {
             self.core.signal.stop();
+            self.core.hub.stop();
             self.core.checkpoints.give_up();
         } else {
             self.stop();
@@ -189,6 +191,17 @@ impl Store {
     pub fn read(&self) -> ReadView {
         Counters::add(&self.core().counters.ranges.0, 1);
         self.core().read_view()
+    }
+
+    /// Brings the rows of these ranges into the page cache, several at a time. The later read reports any error.
+    #[doc(hidden)]
+    pub fn prefetch(&self, ranges: &[crate::range::RangeOptions]) {
+        if !ranges.is_empty() {
+            let view = self.core().read_view();
+            let located = ranges.iter().filter_map(|range| view.locate(range).ok());
+            let rows: Vec<_> = located.flat_map(|found| found.revisions).collect();
+            drop(view.load_each(&rows, false, &mut drop));
+        }
     }
 
     /// Begins a write transaction. Blocks while another one is open.
@@ -337,6 +350,8 @@ impl Store {
         let fresh = Restored::of_engine(Arc::clone(&engine), &core.options)?;
         let mut compactor = core.compactor.pause();
         let mut writer = core.writer.lock();
+        core.publish_ahead(&writer);
+        core.hub.release_rows(i64::MAX);
         // The new index may use the same file.
         writer.index.pager().abandon();
         let old = core.replace(&mut writer, fresh.writer, || {

@@ -12,6 +12,8 @@
 //!    revision in one item, by sub-revision (`tests/it/watch.rs` checks all of it against a model).
 //! 2. A progress item is queued only behind every event at or before its revision.
 //! 3. Locks nest in this order: hub, synced set, stream queue. Wake callbacks run without any.
+//! 4. No thread reads the disk under these locks. An event stays queued until its previous value is loaded, and a
+//!    compaction or a restore loads it before removing the row.
 //!
 //! # Failure model
 //!
@@ -23,6 +25,7 @@ use std::sync::Arc;
 
 mod backlog;
 pub(crate) mod catch_up;
+pub(crate) mod delivery;
 pub(crate) mod event;
 mod fan_out;
 pub(crate) mod hub;
@@ -113,6 +116,7 @@ impl WatchStream {
 
     /// Cancels a watcher, but keeps its queued events. Returns `false` if the ID is unknown.
     pub fn cancel(&self, id: i64) -> bool {
+        self.core.hub.flush();
         self.core.hub.registry.lock().cancel(self.id, id)
     }
 
@@ -131,11 +135,46 @@ impl WatchStream {
     /// Repeat until the result is empty, because the consumer is woken only when an empty queue
     /// receives an item.
     pub fn drain(&self, max_bytes: usize) -> Vec<WatchItem> {
-        let (items, relieved) = self.queue.drain(max_bytes);
-        if relieved {
+        loop {
+            if let Some(load) = self.load_cached(max_bytes) {
+                load();
+            }
+            let items = self.drain_loaded(max_bytes);
+            // An item can arrive between the two steps.
+            if !items.is_empty() || self.queue.bytes() == 0 {
+                return items;
+            }
+        }
+    }
+
+    /// The first half of [`drain`](Self::drain), for an event loop. If previous values must come from the disk, it
+    /// returns a function that loads them, which can run on another thread.
+    #[doc(hidden)]
+    pub fn load_cached(&self, max_bytes: usize) -> Option<impl FnOnce() + Send + use<>> {
+        let unloaded = Some(self.queue.unloaded(max_bytes)).filter(|events| !events.is_empty())?;
+        let backend = &self.core.backend;
+        if let Some(Ok(_)) =
+            varve_backend::cached::attempt(|| event::load(&backend.view(), &unloaded))
+        {
+            return None;
+        }
+        // A view would keep the engine from reusing pages while the function waits for a thread.
+        let backend = backend.clone();
+        Some(move || event::load_or_fail(&backend.view(), &unloaded))
+    }
+
+    /// The second half. It stops before an event whose previous value is not loaded.
+    #[doc(hidden)]
+    pub fn drain_loaded(&self, max_bytes: usize) -> Vec<WatchItem> {
+        let drained = self.queue.drain(max_bytes);
+        if let Some(id) = drained.failed {
+            self.cancel(id);
+            self.queue.discard(id);
+        }
+        if drained.is_relieved || drained.failed.is_some() {
             self.core.signal.notify();
         }
-        items
+        drained.items
     }
 
     /// Returns a handle that reports how far this stream's watchers are behind.

@@ -13,23 +13,24 @@ use bytes::Bytes;
 use parking_lot::MutexGuard;
 use varve_backend::{Bucket, Guard, Run, Stamp};
 
-use crate::checkpoint::state::Backlog;
 use crate::compact::compactor::Job;
 use crate::compare::Comparison;
 use crate::core::{Core, Counters, Writer};
 use crate::error::{Error, Result};
+use crate::index::Replaced;
 use crate::options::Durability;
 use crate::pair::Pair;
 use crate::query::Query;
 use crate::range::{RangeOptions, RangeResult};
 use crate::record;
-use crate::revision::{Revision, RowKey};
-use crate::rows::{Rows, load};
+use crate::revision::{Revision, RowKey, RowKeyBytes};
+use crate::rows::Rows;
 use crate::schema::{self, KEY};
 use crate::watch::event::Change;
 
 mod deletes;
 mod leases;
+mod publish;
 mod repair;
 
 /// From this many single writes on, none of them watched, rows are packed and create no events.
@@ -83,6 +84,7 @@ pub struct WriteTxn<'a> {
     /// The size of the keys and values that were put.
     put_bytes: u64,
     operations: u32,
+    unpublished: publish::Unpublished,
     compaction: Option<Job>,
     /// Checked once at the start, so that a transaction is never rejected halfway.
     writable: varve_backend::Result<()>,
@@ -91,6 +93,10 @@ pub struct WriteTxn<'a> {
 impl Rows for Guard<'_> {
     fn row(&self, key: &[u8]) -> Result<Option<Bytes>> {
         Ok(self.get(KEY, key)?)
+    }
+
+    fn rows(&self, keys: &[RowKeyBytes]) -> Result<Vec<Option<Bytes>>> {
+        Ok(self.get_many(KEY, keys)?)
     }
 }
 
@@ -112,6 +118,7 @@ impl<'a> WriteTxn<'a> {
             written: 0,
             put_bytes: 0,
             operations: 0,
+            unpublished: publish::Unpublished::default(),
             compaction: None,
         }
     }
@@ -181,7 +188,7 @@ impl<'a> WriteTxn<'a> {
         let revision = self.next()?;
         self.core.lessor.attach(&key, lease)?;
         let mut stored = Bytes::new();
-        self.with_index(|txn| {
+        let replaced = self.with_index(|txn| {
             txn.writer
                 .index
                 .put((&key, &value), revision, lease == 0, |found| {
@@ -212,15 +219,20 @@ impl<'a> WriteTxn<'a> {
         Counters::add(&self.core.counters.put_bytes, bytes);
         self.put_bytes += bytes;
         self.operations += 1;
-        self.change(RowKey::put(revision), key, stored);
+        self.change(RowKey::put(revision), key, stored, replaced);
         Ok(revision)
     }
 
-    fn change(&mut self, row: RowKey, key: Bytes, stored: Bytes) {
+    fn change(&mut self, row: RowKey, key: Bytes, stored: Bytes, replaced: Option<Replaced>) {
         self.written += 1;
         let Some((run, buffer)) = &mut self.packed else {
             self.guard().put(KEY, row.encode(), stored.clone());
-            self.changes.push(Change { row, key, stored });
+            self.changes.push(Change {
+                row,
+                key,
+                stored,
+                replaced,
+            });
             return;
         };
         // A put leaves its row in the buffer.
@@ -375,73 +387,6 @@ impl<'a> WriteTxn<'a> {
     /// Calls [`end_with`](Self::end_with) with [`Durability::Immediate`].
     pub fn end_durable(self) -> Result<i64> {
         self.end_with(Durability::Immediate)
-    }
-
-    fn finish(&mut self) -> i64 {
-        let Some(mut guard) = self.guard.take() else {
-            return self.writer.revision;
-        };
-        if let Some((run, _)) = self.packed.take() {
-            guard.put_run(KEY, run);
-        }
-        guard.end();
-        if self.operations > 1 {
-            Counters::add(&self.core.counters.multi_txns, 1);
-        }
-        let changed = self.written > 0;
-        self.writer.revision += i64::from(changed);
-        if changed || self.compaction.is_some() {
-            self.core.publish(&mut self.writer, self.written);
-        }
-        let mut work = false;
-        if changed {
-            work |= self.tell_watchers();
-        }
-        if let Some(job) = self.compaction.take() {
-            self.core.compactor.push(job);
-            work = true;
-        }
-        if changed {
-            let (rows, bytes) = (self.written as u64, self.put_bytes);
-            self.core.checkpoints.add(Backlog { rows, bytes });
-        }
-        if !std::thread::panicking() {
-            self.core.tend_index(&mut self.writer);
-        }
-        work |= !self.core.options.manual && self.core.checkpoints.is_due();
-        if work {
-            self.core.signal.notify();
-        }
-        self.writer.revision
-    }
-
-    /// True when a watcher fell behind.
-    fn tell_watchers(&mut self) -> bool {
-        let changes = std::mem::take(&mut self.changes);
-        if !self.unlisted.is_empty() {
-            let mut touched = std::mem::take(&mut self.unlisted);
-            touched.extend(changes.into_iter().map(|change| (change.key, Bytes::new())));
-            return self
-                .core
-                .hub
-                .notify_unlisted(self.writer.revision, &touched);
-        }
-        let writer = &*self.writer;
-        let backend = &self.core.backend;
-        let mut previous = |change: &Change| {
-            let at = change.row.revision.main - 1;
-            if at < writer.compacted {
-                return Ok(None);
-            }
-            // The transaction has loaded this key's leaf.
-            match writer.index.get(&change.key, at)? {
-                Some(found) => Ok(Some(load(&backend.view(), found.revision)?)),
-                None => Ok(None),
-            }
-        };
-        self.core
-            .hub
-            .notify(writer.revision, changes, &mut previous)
     }
 }
 

@@ -25,6 +25,9 @@ use window::Window;
 /// As many as the memory budget builds at once on the largest host, so that its first-come queue stays short.
 const LARGE_RESPONSES: u64 = 4;
 
+/// The reads that requests keep in the disk's queue. WAL syncs wait behind them.
+const DISK_READS: u64 = 16;
+
 /// One member's queues and limits.
 #[derive(Debug)]
 pub(crate) struct Admission {
@@ -34,6 +37,8 @@ pub(crate) struct Admission {
     pub(crate) window: Option<Window>,
     /// Held while the store is read.
     pub(crate) reads: Arc<Gate>,
+    /// Held instead while a read waits for the disk, so that it delays no cached one.
+    pub(crate) disk_reads: Arc<Gate>,
     /// Held while a large response waits for memory and is built. Acquire it before the other gates.
     pub(crate) large_responses: Arc<Gate>,
     pub(crate) rates: RateLimits,
@@ -59,6 +64,7 @@ impl Admission {
                 .then(|| Window::new(Arc::clone(&writes), now)),
             writes,
             reads: gate(cores * READ_SLOT, READ_SLOT / 4),
+            disk_reads: gate(DISK_READS, 1),
             large_responses: gate(LARGE_RESPONSES * READ_SLOT, 0),
             rates: RateLimits::new(&config.limits.user_rate_limits),
             prefixes: PrefixQuotas::new(&config.limits.prefix_quotas),

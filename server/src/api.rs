@@ -235,7 +235,7 @@ async fn administer(
         Method::MemberUpdate => cluster::member_update(core, decode(message)?).await,
         Method::MemberPromote => cluster::member_promote(core, decode(message)?, ctx).await,
         Method::Alarm => maintenance::alarm(core, decode(message)?).await,
-        Method::Status => maintenance::status(core),
+        Method::Status => maintenance::status(core).await,
         Method::Defragment => maintenance::defragment(core).await,
         Method::MoveLeader => maintenance::move_leader(core, decode(message)?).await,
         Method::Downgrade => maintenance::downgrade(core, decode(message)?).await,
@@ -386,7 +386,7 @@ fn is_endless(method: Method) -> bool {
 async fn check_cluster_has(core: &Core, method: Method) -> Result<(), Status> {
     // A downgrade to 3.4 can still be cancelled.
     let needs_35 = method == Method::AuthStatus
-        || method == Method::Downgrade && core.downgrade()?.target().is_none();
+        || method == Method::Downgrade && core.downgrade().await?.target().is_none();
     if needs_35 && core.oldest_release().await? == CompatVersion::V34 {
         let text = format!(
             "unknown method {} for service {}",

@@ -153,6 +153,8 @@ pub struct Config {
     pub(crate) is_temporary: bool,
     /// Bytes per second that the scrub reads; 0 disables it.
     pub scrub_rate: u64,
+    /// The pause between two passes of the scrub.
+    pub scrub_interval: Duration,
     /// Maximum number of operations in a transaction.
     pub max_txn_ops: usize,
     /// Maximum size of a proposal, in bytes.

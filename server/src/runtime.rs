@@ -49,3 +49,10 @@ pub(crate) fn spawn_blocking<T: Send + 'static>(
         None => Either::Right(tokio::task::spawn_blocking(work)),
     }
 }
+
+/// A simulated worker takes no time. This lets other work overtake it, as a slow disk does.
+pub(crate) async fn simulate_disk_wait() {
+    if simulated().is_some() {
+        tokio::time::sleep(std::time::Duration::from_millis(fastrand::u64(..100))).await;
+    }
+}

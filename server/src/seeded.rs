@@ -54,6 +54,10 @@ pub enum RecoveryBug {
     OtherLeaderIgnored,
     /// Rule 7: the restore check discards the report that this member was removed.
     RemovalDiscarded,
+    /// A progress notification has the applied revision instead of the delivered one.
+    ProgressPassesEvent,
+    /// A compaction removes a previous value that a queued event still needs.
+    CompactedBeforeDelivery,
 }
 
 #[cfg(feature = "seeded-bugs")]
@@ -65,8 +69,11 @@ thread_local! {
 impl RecoveryBug {
     /// Runs `work` with this bug enabled on the current thread.
     pub fn enabled_during<T>(self, work: impl FnOnce() -> T) -> T {
+        use varve_mvcc::seeded::COMPACTS_BEFORE_DELIVERY;
         ENABLED.set(Some(self));
+        COMPACTS_BEFORE_DELIVERY.set(self == Self::CompactedBeforeDelivery);
         let result = work();
+        COMPACTS_BEFORE_DELIVERY.set(false);
         ENABLED.set(None);
         result
     }

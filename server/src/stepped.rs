@@ -21,7 +21,7 @@ use varve_mvcc::{ManualClock, Store};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{Node, Role, StateMachine, Stepper, Transport};
-use varve_rpc::{Budget, Status};
+use varve_rpc::Budget;
 use varve_state::StartError;
 use varve_state::apply::compat::minor;
 use varve_vfs::DynFs;
@@ -348,8 +348,9 @@ impl Member {
     /// # Errors
     /// The database could not be read.
     pub fn downgrade_target(&self) -> Result<Option<(u32, u32)>, StartError> {
-        let downgrade = self.core().downgrade();
-        let downgrade = downgrade.map_err(|error: Status| StartError::Other(error.to_string()))?;
+        let downgrade =
+            varve_state::apply::downgrade::Downgrade::load(&self.store().backend().view());
+        let downgrade = downgrade.map_err(|error| StartError::Other(error.to_string()))?;
         Ok(downgrade.target().and_then(minor))
     }
 

@@ -46,6 +46,7 @@ const RULES: &[(&str, Rule)] = &[
     ("bootstrap-defrag-threshold-megabytes", Draw(USUAL, &["1"])),
     ("auto-compaction-mode", Draw(USUAL, &["periodic --auto-compaction-retention=3s", "revision --auto-compaction-retention=50"])),
     ("scrub-rate", Draw(USUAL, &["0", "1073741824"])),
+    ("scrub-interval", Draw(USUAL, &["1s", "30s"])),
     ("disable-actions", Draw(USUAL, &["early_election", "lease_handover", "proposal_retry", "client_shedding"])),
     ("auth-token-ttl", Draw(USUAL, &["5"])),
     ("bcrypt-cost", Draw(USUAL, &["5"])),

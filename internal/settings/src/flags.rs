@@ -110,6 +110,8 @@ settings! {
         /// Bytes per second at which the database is read back and verified in the background. 0 disables this and the
         /// hash comparison with peers
         scrub_rate: u64 = "4194304", size(parse_bytes), varve_only();
+        /// Pause between two passes of the scrub, at least 1s. The first pass follows the start
+        scrub_interval: Duration = "8h", DURATION, varve_only();
         /// Maximum number of operations in a transaction
         max_txn_ops: usize = "128", uint("N");
         /// Maximum client request size

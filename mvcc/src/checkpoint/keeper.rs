@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::save;
-use super::state::{Backlog, Current, Role};
+use super::state::{BYTES_PER_KEY, Backlog, Current, Role};
 use crate::core::Core;
+use crate::index::Bounds;
 use crate::panic::on_panic;
 
 /// The most that a `Db` replays after a crash, unless checkpoints are larger than that.
@@ -55,7 +56,13 @@ fn is_wanted(core: &Core) -> bool {
     if !state.is_due() {
         return false;
     }
-    let is_small = || core.writer.lock().index.keys() < core.options.hint_from_keys;
+    let is_small = || {
+        let index = core.writer.lock().index.view();
+        let live_bytes = index.size(Bounds::ALL).map_or(0, |(_, bytes)| bytes);
+        let keys = core.writer.lock().index.keys() as u64;
+        let bytes = live_bytes.max(state.backlog().bytes);
+        keys.max(bytes / BYTES_PER_KEY) < core.options.hint_from_keys as u64
+    };
     if state.role == Role::Store && is_small() {
         *state.write_error.lock() = None;
         state.take_request();

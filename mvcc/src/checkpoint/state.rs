@@ -12,6 +12,9 @@ use crate::index::{Pager, Pin};
 /// What replaying a row costs besides its bytes.
 const ROW_BYTES: u64 = 64;
 
+/// A `Store` counts this much data as one key, because scanning a few large values takes long too.
+pub(super) const BYTES_PER_KEY: u64 = 512;
+
 /// Who opens a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -107,9 +110,7 @@ impl Checkpoints {
 
     pub(crate) fn add(&self, backlog: Backlog) {
         self.rows.fetch_add(backlog.rows, SeqCst);
-        if self.role != Role::Store {
-            self.bytes.fetch_add(backlog.bytes, SeqCst);
-        }
+        self.bytes.fetch_add(backlog.bytes, SeqCst);
     }
 
     pub(super) fn subtract(&self, backlog: Backlog) {
@@ -128,7 +129,7 @@ impl Checkpoints {
     pub(super) fn cost(&self) -> u64 {
         let Backlog { rows, bytes } = self.backlog();
         match self.role {
-            Role::Store => rows,
+            Role::Store => rows.max(bytes / BYTES_PER_KEY),
             Role::Db { .. } => bytes + rows * ROW_BYTES,
         }
     }

@@ -192,7 +192,7 @@ impl Pager {
     /// A resident index needs its file only for the next open, and so yields more to the engine.
     fn courtesy(&self) -> Courtesy {
         let (spare_bytes, sync_bytes) = match self.budget {
-            None => (256 << 20, 4 << 20),
+            None => (256 << 20, 512 << 10),
             Some(_) => (16 << 20, u64::MAX),
         };
         Courtesy {

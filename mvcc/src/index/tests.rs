@@ -153,7 +153,7 @@ proptest! {
                     let key = [b'k', key];
                     let revision = Revision::new(main, sub);
                     let expected = model.get(&key, i64::MAX).is_some();
-                    prop_assert_eq!(index.tombstone(&key, revision), Ok(expected));
+                    prop_assert_eq!(index.tombstone(&key, revision).map(|old| old.is_some()), Ok(expected));
                     if expected {
                         sub += 1;
                         model.writes.insert(RowKey::tombstone(revision), key.to_vec());
@@ -256,7 +256,12 @@ fn a_paginated_list_at_a_past_revision_checks_each_key_about_twice() {
 
     // Every leaf loses a key.
     for n in (0..keys).step_by(10) {
-        assert!(index.tombstone(&numbered(n), Revision::new(4, n)).unwrap());
+        assert!(
+            index
+                .tombstone(&numbered(n), Revision::new(4, n))
+                .unwrap()
+                .is_some()
+        );
     }
     let mut total = 0;
     for page in (0..keys).step_by(100) {
@@ -288,7 +293,7 @@ fn a_search_skips_deleted_keys_and_unchanged_ranges() {
     };
     let mut sub = 0..;
     index
-        .tombstone_range(most, |_| Revision::new(3, sub.next().unwrap()))
+        .tombstone_range(most, |_, _| Revision::new(3, sub.next().unwrap()))
         .unwrap();
     index
         .put(

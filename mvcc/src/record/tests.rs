@@ -173,7 +173,9 @@ fn events_are_the_bytes_protobuf_would_write() {
             kv: Some(sample()),
             prev_kv: prev_kv.clone(),
         };
-        assert_eq!(event(ROW, &stored, b"foo", prev), put.encode_to_vec());
+        let complete =
+            |event: Bytes| prev.map_or(event.clone(), |prev| with_previous(&event, prev));
+        assert_eq!(complete(event(ROW, &stored, b"foo")), put.encode_to_vec());
         let row = RowKey::tombstone(Revision::new(10, 0));
         let kv = KeyValue {
             key: Bytes::from_static(b"foo"),
@@ -186,6 +188,9 @@ fn events_are_the_bytes_protobuf_would_write() {
             prev_kv,
         };
         let stored = tombstone(&Bytes::from_static(b"foo"));
-        assert_eq!(event(row, &stored, b"foo", prev), delete.encode_to_vec());
+        assert_eq!(
+            complete(event(row, &stored, b"foo")),
+            delete.encode_to_vec()
+        );
     }
 }

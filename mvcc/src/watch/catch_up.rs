@@ -14,9 +14,7 @@ use std::collections::HashMap;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use bytes::Bytes;
-
-use super::event::{Change, Previous, SharedEvent};
+use super::event::{self, Change, LazyEvent, QueuedEvent, SharedEvent};
 use super::hub::Hub;
 use super::item::WatchItem;
 use super::matcher::Matcher;
@@ -25,6 +23,7 @@ use super::route::{Candidate, span};
 use super::source::Source;
 use super::stream::Wakes;
 use crate::error::{Error, Result};
+use crate::index::Replaced;
 use crate::options::WatchLimits;
 use crate::range::Keys;
 use crate::read::ReadView;
@@ -37,6 +36,8 @@ const ROW_BYTES: usize = 64;
 const MAX_PAUSED: usize = 16;
 /// The most changes that a step reads under the hub's lock.
 const MAX_TAIL: usize = 256;
+/// The most previous values that are loaded together. Their sizes are not known before.
+const MAX_UNLOADED: usize = 32;
 
 /// A watcher that this step serves.
 struct Served {
@@ -44,7 +45,7 @@ struct Served {
     /// The first row that it has not read.
     from: Revision,
     /// The events that this step found.
-    events: Vec<Bytes>,
+    events: Vec<QueuedEvent>,
     /// The revision of the last event, and the index of that revision's first event.
     newest: (i64, usize),
     failed: bool,
@@ -99,7 +100,7 @@ impl Served {
         self.watcher.next < view.compact_revision()
     }
 
-    fn push(&mut self, revision: i64, event: Bytes) {
+    fn push(&mut self, revision: i64, event: QueuedEvent) {
         if self.newest.0 != revision {
             self.newest = (revision, self.events.len());
         }
@@ -108,7 +109,7 @@ impl Served {
 
     /// Moves the watcher to where the step stopped, and returns the events of the revisions that are complete.
     /// If its queue has no room for them, the watcher stays where it was.
-    fn commit(&mut self) -> Vec<Bytes> {
+    fn commit(&mut self) -> Vec<QueuedEvent> {
         let Taken {
             spec, next, cursor, ..
         } = &mut self.watcher;
@@ -142,6 +143,8 @@ struct Group {
     matcher: Matcher<usize>,
     /// A buffer for the members that want the current change.
     wanted: Vec<usize>,
+    /// The collected events that lack their previous values.
+    unloaded: Vec<Arc<LazyEvent>>,
 }
 
 impl Group {
@@ -154,6 +157,7 @@ impl Group {
             members,
             matcher,
             wanted: Vec::new(),
+            unloaded: Vec::new(),
         }
     }
 
@@ -163,13 +167,13 @@ impl Group {
         start.expect("a group has members")
     }
 
-    /// Adds a change to the events of the members that want it. Returns the size of its largest event.
+    /// Adds a change to the events of the members that want it. `replaced` finds its previous version.
     fn collect(
         &mut self,
         served: &mut [Served],
         change: &Change,
-        previous: &mut Previous<'_>,
-    ) -> Result<usize> {
+        replaced: impl FnOnce() -> Result<Option<Replaced>>,
+    ) -> Result<()> {
         self.wanted.clear();
         self.matcher.each(&Keys::One(&change.key), |i| {
             let one = &served[*i];
@@ -177,15 +181,17 @@ impl Group {
                 self.wanted.push(*i);
             }
         });
-        let mut event = SharedEvent::new(change);
-        let mut bytes = 0;
+        let needs_previous = self.wanted.iter().any(|i| served[*i].watcher.spec.prev_kv);
+        let mut event = SharedEvent::new(change, if needs_previous { replaced()? } else { None });
         for i in &self.wanted {
             let one = &mut served[*i];
-            let encoded = event.encoded(one.watcher.spec.prev_kv, previous)?;
-            bytes = bytes.max(encoded.len());
-            one.push(change.row.revision.main, encoded);
+            one.push(
+                change.row.revision.main,
+                event.get(one.watcher.spec.prev_kv),
+            );
         }
-        Ok(bytes)
+        self.unloaded.extend(event.lazy);
+        Ok(())
     }
 
     /// Records that the members have read everything before `end`, or that they failed.
@@ -200,6 +206,20 @@ impl Group {
             }
         }
     }
+}
+
+/// The version that a past change replaced, unless it is compacted. The index does not have its size.
+fn replaced_in(view: &ReadView, change: &Change) -> Result<Option<Replaced>> {
+    let at = change.row.revision.main - 1;
+    // As in etcd, a create event has no `prev_kv`, even if the same transaction deleted the key.
+    if at < view.compact_revision() || change.is_create()? {
+        return Ok(None);
+    }
+    let found = view.with_index(|index| index.get(&change.key, at))?;
+    Ok(found.map(|found| Replaced {
+        revision: found.revision,
+        weight: 0,
+    }))
 }
 
 struct Step<'a> {
@@ -294,7 +314,7 @@ impl Step<'_> {
         let may_pause = group.members.len() <= MAX_PAUSED;
         let mut end = Revision::new(source.last().saturating_add(1), 0);
         let (mut rows, mut revisions, mut current) = (0, 0, 0);
-        let mut previous = |change: &Change| view.previous(&change.key, change.row.revision.main);
+        let mut load_at = 1;
         let outcome = source.read(view, group.start(&self.served), &mut |change| {
             let revision = change.row.revision;
             let is_spent = rows > 0 && *bytes_left == 0;
@@ -310,11 +330,19 @@ impl Step<'_> {
                 return Ok(ControlFlow::Break(()));
             }
             rows += 1;
-            let bytes = group.collect(&mut self.served, change, &mut previous)?;
-            *bytes_left = bytes_left.saturating_sub(bytes.max(change.stored.len()) + ROW_BYTES);
+            group.collect(&mut self.served, change, || replaced_in(view, change))?;
+            *bytes_left = bytes_left.saturating_sub(change.stored.len() + ROW_BYTES);
+            if group.unloaded.len() == load_at {
+                let bytes = event::load(&view.view, &std::mem::take(&mut group.unloaded))?;
+                *bytes_left = bytes_left.saturating_sub(bytes);
+                // As many as should fit, if they are like these. The new values need as much again.
+                load_at = (*bytes_left / (2 * bytes / load_at + 1))
+                    .clamp(1, MAX_UNLOADED.min(2 * load_at));
+            }
             Ok(ControlFlow::Continue(()))
         });
-        group.finish(&mut self.served, view, outcome.map(|()| end));
+        let outcome = outcome.and_then(|()| event::load(&view.view, &group.unloaded));
+        group.finish(&mut self.served, view, outcome.map(|_| end));
         (rows, revisions)
     }
 
@@ -334,18 +362,10 @@ impl Step<'_> {
         }
         let members = self.select(|one| one.from == first && one.events.len() < half);
         let mut group = Group::new(members, &self.served);
-        let mut previous = |change: &Change| {
-            let main = change.row.revision.main;
-            let is_earlier = |c: &&&Change| c.row.revision.main < main && c.key == change.key;
-            match tail.iter().rfind(is_earlier) {
-                Some(earlier) => Ok((!earlier.row.tombstone).then(|| earlier.stored.clone())),
-                None => view.previous(&change.key, first.main),
-            }
-        };
-        let outcome = tail.iter().try_for_each(|change| {
-            let bytes = group.collect(&mut self.served, change, &mut previous);
-            bytes.map(drop)
-        });
+        // This holds the hub's lock, so it leaves the previous values to the streams.
+        let collect =
+            |change: &&Change| group.collect(&mut self.served, change, || Ok(change.replaced));
+        let outcome = tail.iter().try_for_each(collect);
         let end = Revision::new(registry.revision + 1, 0);
         group.finish(&mut self.served, view, outcome.map(|()| end));
     }
@@ -377,7 +397,7 @@ impl Step<'_> {
                 let next = one.watcher.next;
                 if !events.is_empty() {
                     sent += events.len();
-                    wakes.note(queue.push_history(id, next - 1, events), queue);
+                    wakes.note(queue.push_history(id, next - 1, events.into()), queue);
                 }
                 registry.advance(one.watcher.id, next, Some(one.watcher.cursor));
             }

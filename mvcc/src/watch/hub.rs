@@ -1,25 +1,35 @@
-//! Delivers each transaction to the synced watchers.
+//! Hands published transactions to the synced watchers.
 //!
-//! `notify` runs on the apply thread at the end of each transaction, and the rest on consumers' threads. Every other
-//! holder of the lock delays writes, so none keeps it for long.
+//! A writer queues its transactions here. It delivers a few itself, and leaves a larger batch to the thread
+//! `mvcc-delivery`. Delivery needs no I/O, so any thread may do it: each operation that depends on the delivered revision
+//! first [flushes](Hub::flush) the queue, and thus cannot observe it.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::thread::JoinHandle;
 
-use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use varve_backend::Backend;
 
-use super::event::{Change, Previous, SharedEvent};
+use super::delivery::{Committed, Delivery};
+use super::event::{self, Change, LazyEvent};
 use super::item::{ALL_WATCHERS, WatchError, WatchItem, WatchOptions};
-use super::matcher::{Matcher, Target};
+use super::matcher::Target;
 use super::registry::{Created, HubCounts, Registry};
 use super::route::Planner;
-use super::stream::{Pushed, Wakes};
-use super::synced::{Synced, SyncedSet};
-use super::watcher::{StreamId, WatcherId};
-use crate::error::Result;
-use crate::options::WatchLimits;
+use super::stream::Wakes;
+use super::synced::SyncedSet;
+use super::watcher::StreamId;
+use crate::options::StoreOptions;
+use crate::panic::on_panic;
 use crate::range::Keys;
+use crate::signal::Signal;
+
+/// Delivering this many revisions costs a writer less than waking another thread.
+const INLINE_REVISIONS: usize = 4;
+/// Above this size of the queue, the writer helps to deliver it.
+const MAX_PENDING_BYTES: usize = 1 << 20;
 
 /// Watchers that a closing stream removes before it lets other threads take the lock.
 const CLOSE_BATCH: usize = 1024;
@@ -31,17 +41,43 @@ pub(crate) struct Hub {
     pub(super) planner: Planner,
     synced: Arc<SyncedSet>,
     events_sent: AtomicU64,
+    pending: Mutex<Pending>,
+    backend: Backend,
+    /// Wakes the thread that runs catch-up.
+    catch_up: Arc<Signal>,
+    /// Wakes `mvcc-delivery`, which starts on first use. A manual store delivers with its catch-up steps.
+    signal: Signal,
+    thread: Mutex<Option<JoinHandle<()>>>,
+    is_manual: bool,
+}
+
+/// Batches that were published and not yet delivered, with their sizes. They are removed under the registry's lock.
+#[derive(Debug, Default)]
+struct Pending {
+    batches: VecDeque<(Vec<Committed>, usize)>,
+    bytes: usize,
 }
 
 impl Hub {
-    pub(crate) fn new(revision: i64, limits: &WatchLimits) -> Self {
+    pub(crate) fn new(
+        revision: i64,
+        options: &StoreOptions,
+        backend: Backend,
+        catch_up: Arc<Signal>,
+    ) -> Arc<Self> {
         let synced = Arc::new(SyncedSet::new());
-        Self {
-            registry: Mutex::new(Registry::new(revision, limits, Arc::clone(&synced))),
+        Arc::new(Self {
+            registry: Mutex::new(Registry::new(revision, &options.watch, Arc::clone(&synced))),
             planner: Planner::default(),
             synced,
             events_sent: AtomicU64::new(0),
-        }
+            pending: Mutex::default(),
+            backend,
+            catch_up,
+            signal: Signal::default(),
+            thread: Mutex::default(),
+            is_manual: options.manual,
+        })
     }
 
     pub(super) fn remove_stream(&self, id: StreamId) {
@@ -60,10 +96,12 @@ impl Hub {
             return Err(WatchError::NegativeRevision);
         }
         let target = Target::of(&options.key, &options.end).ok_or(WatchError::EmptyRange)?;
+        self.flush();
         self.registry.lock().add(stream, target, options)
     }
 
     pub(super) fn request_progress(&self, stream: StreamId, only: Option<i64>) -> bool {
+        self.flush();
         let registry = self.registry.lock();
         let Some(queue) = registry.queue_if_current(stream, only) else {
             return false;
@@ -84,60 +122,118 @@ impl Hub {
         self.synced.count(&Keys::of(key, end))
     }
 
-    /// Delivers a transaction that was just published. A watcher for which `previous` fails is left to catch-up,
-    /// which reports the failure. Returns whether a watcher fell behind.
-    pub(crate) fn notify(
+    /// Delivers a transaction that was just published, with its previous values.
+    pub(crate) fn notify(&self, committed: Committed) {
+        self.flush();
+        let unloaded = self.deliver(self.registry.lock(), [committed]);
+        if !unloaded.is_empty() {
+            // After an error, the stream tries again and reports it.
+            drop(event::load(&self.backend.view(), &unloaded));
+        }
+    }
+
+    /// Queues transactions that were just published. Their streams load the previous values.
+    pub(crate) fn enqueue(self: &Arc<Self>, batch: Vec<Committed>) {
+        if let Some(registry) = self.registry.try_lock()
+            && (batch.len() <= INLINE_REVISIONS || registry.is_empty())
+            && self.pending.lock().batches.is_empty()
+        {
+            self.deliver(registry, batch);
+            return;
+        }
+        let changes = batch.iter().flat_map(|committed| &committed.changes);
+        let bytes = changes
+            .map(|change| change.stored.len() + size_of::<Change>())
+            .sum();
+        let mut pending = self.pending.lock();
+        pending.batches.push_back((batch, bytes));
+        pending.bytes += bytes;
+        let is_full = pending.bytes > MAX_PENDING_BYTES;
+        drop(pending);
+        if is_full || !(self.is_manual || self.wake_thread()) {
+            self.flush();
+        }
+    }
+
+    /// Returns false if there is no thread.
+    fn wake_thread(self: &Arc<Self>) -> bool {
+        let mut thread = self.thread.lock();
+        if thread.is_none() && !self.signal.is_stopped() {
+            let hub = Arc::clone(self);
+            let run = move || {
+                let error =
+                    varve_backend::ErrorKind::Engine("watch delivery panicked".into()).into();
+                while hub.signal.wait(None) {
+                    on_panic(|| hub.flush(), || hub.backend.report_failure(&error));
+                }
+            };
+            *thread = std::thread::Builder::new()
+                .name("mvcc-delivery".into())
+                .spawn(run)
+                .ok();
+        }
+        self.signal.notify();
+        thread.is_some()
+    }
+
+    /// Ends the thread, and delivers what it has left.
+    pub(crate) fn stop(&self) {
+        self.signal.stop();
+        let thread = self.thread.lock().take();
+        if !std::thread::panicking() {
+            crate::signal::join(thread);
+            self.flush();
+        }
+    }
+
+    /// Delivers the batches that are queued now, and returns whether there were any. A batch that another thread has
+    /// taken is complete once the caller gets the registry's lock.
+    pub(crate) fn flush(&self) -> bool {
+        let count = self.pending.lock().batches.len();
+        for _ in 0..count {
+            let (registry, mut pending) = (self.registry.lock(), self.pending.lock());
+            let Some((batch, bytes)) = pending.batches.pop_front() else {
+                break;
+            };
+            pending.bytes -= bytes;
+            drop(pending);
+            self.deliver(registry, batch);
+        }
+        count > 0
+    }
+
+    /// Returns the queued events that have a previous value.
+    fn deliver(
         &self,
-        revision: i64,
-        changes: Vec<Change>,
-        previous: &mut Previous<'_>,
-    ) -> bool {
-        let mut registry = self.registry.lock();
-        registry.revision = revision;
-        if registry.is_empty() {
-            registry.recent.clear();
-            return false;
-        }
+        mut registry: MutexGuard<'_, Registry>,
+        batch: impl IntoIterator<Item = Committed>,
+    ) -> Vec<Arc<LazyEvent>> {
         let mut delivery = Delivery::default();
-        match &changes[..] {
-            [change] => delivery.one(&self.synced.read(), change, previous),
-            changes => delivery.many(&self.synced.read(), revision, changes, previous),
+        for committed in batch {
+            delivery.add(&mut registry, &self.synced, committed);
         }
-        for id in &delivery.behind {
-            registry.advance(*id, revision, None);
-        }
-        let any_behind = registry.any_behind();
-        registry.recent.push(revision, changes, any_behind);
         drop(registry);
         self.count_sent(delivery.sent);
         delivery.wakes.wake();
-        !delivery.behind.is_empty()
+        if delivery.needs_catch_up {
+            self.catch_up.notify();
+        }
+        delivery.unloaded
     }
 
-    /// Like [`notify`](Self::notify), for a transaction whose changes were not collected. `touched` must cover every
-    /// changed key, as (key, end) in the notation of [`RangeOptions`](crate::RangeOptions). Watchers that overlap it
-    /// fall behind and read the revision from the backend.
-    pub(crate) fn notify_unlisted(&self, revision: i64, touched: &[(Bytes, Bytes)]) -> bool {
+    /// Call this before removing the rows that the writes up to `revision` have replaced. It loads the previous values
+    /// of all queued events, whose size the queues already account for.
+    pub(crate) fn release_rows(&self, revision: i64) {
+        self.flush();
         let mut registry = self.registry.lock();
-        registry.revision = revision;
-        registry.recent.clear();
-        if registry.is_empty() {
-            return false;
+        // Catch-up would turn these into further events that need such a row.
+        registry.recent.discard_through(revision);
+        let queues = registry.queues();
+        drop(registry);
+        for queue in queues {
+            let unloaded = queue.unloaded(usize::MAX);
+            event::load_or_fail(&self.backend.view(), &unloaded);
         }
-        let mut fell_behind = false;
-        let mut affected = Vec::new();
-        for (key, end) in touched {
-            self.synced.read().each(&Keys::of(key, end), |watcher| {
-                if watcher.next <= revision {
-                    affected.push(watcher.id);
-                }
-            });
-            fell_behind |= !affected.is_empty();
-            for id in affected.drain(..) {
-                registry.advance(id, revision, None);
-            }
-        }
-        fell_behind
     }
 
     /// See [`Registry::restored`].
@@ -154,73 +250,5 @@ impl Hub {
     pub(crate) fn counts(&self) -> HubCounts {
         let events_sent = self.events_sent.load(Ordering::Relaxed);
         self.registry.lock().counts(events_sent)
-    }
-}
-
-/// The outcome of queuing one transaction's events.
-#[derive(Default)]
-struct Delivery {
-    sent: usize,
-    /// Watchers that did not get their events.
-    behind: Vec<WatcherId>,
-    wakes: Wakes,
-}
-
-impl Delivery {
-    /// A single change needs no grouping by watcher.
-    fn one(&mut self, synced: &Matcher<Synced>, change: &Change, previous: &mut Previous<'_>) {
-        let revision = change.row.revision.main;
-        let mut event = SharedEvent::new(change);
-        synced.each(&Keys::One(&change.key), |watcher| {
-            if watcher.wants(change) {
-                let spec = &watcher.spec;
-                let encoded = event.encoded(spec.prev_kv, previous);
-                let pushed = encoded.map(|event| spec.queue.push_event(spec.id, revision, event));
-                self.record(watcher, 1, &pushed);
-            }
-        });
-    }
-
-    fn many(
-        &mut self,
-        synced: &Matcher<Synced>,
-        revision: i64,
-        changes: &[Change],
-        previous: &mut Previous<'_>,
-    ) {
-        let mut events = Vec::new();
-        let mut hits: Vec<(&Synced, usize)> = Vec::new();
-        for change in changes {
-            let before = hits.len();
-            synced.each(&Keys::One(&change.key), |watcher| {
-                if watcher.wants(change) {
-                    hits.push((watcher, events.len()));
-                }
-            });
-            if hits.len() > before {
-                events.push(SharedEvent::new(change));
-            }
-        }
-        hits.sort_unstable_by_key(|(watcher, event)| (watcher.id, *event));
-        for hits in hits.chunk_by(|a, b| a.0.id == b.0.id) {
-            let watcher = hits[0].0;
-            let spec = &watcher.spec;
-            let encoded: Result<Vec<Bytes>> = hits
-                .iter()
-                .map(|(_, event)| events[*event].encoded(spec.prev_kv, previous))
-                .collect();
-            let pushed = encoded.map(|events| spec.queue.push_events(spec.id, revision, events));
-            self.record(watcher, hits.len(), &pushed);
-        }
-    }
-
-    fn record(&mut self, watcher: &Synced, events: usize, pushed: &Result<Pushed>) {
-        match pushed {
-            Ok(Pushed::Full) | Err(_) => self.behind.push(watcher.id),
-            Ok(pushed) => {
-                self.sent += events;
-                self.wakes.note(*pushed, &watcher.spec.queue);
-            }
-        }
     }
 }

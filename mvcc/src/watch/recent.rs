@@ -71,6 +71,16 @@ impl Recent {
         }
     }
 
+    /// Drops the transactions up to `revision`.
+    pub(super) fn discard_through(&mut self, revision: i64) {
+        while let Some(oldest) = self
+            .transactions
+            .pop_front_if(|oldest| oldest.revision <= revision)
+        {
+            self.bytes -= oldest.bytes;
+        }
+    }
+
     pub(super) fn clear(&mut self) {
         self.transactions.clear();
         self.bytes = 0;

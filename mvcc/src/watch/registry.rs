@@ -9,9 +9,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::backlog::Backlog;
+use super::event::QueuedEvent;
 use super::item::{WatchError, WatchOptions};
 use super::matcher::Target;
 use super::recent::Recent;
@@ -74,7 +73,7 @@ pub(super) struct Cursor {
     /// The first unread sub-revision of the watcher's next revision.
     pub sub: i64,
     /// The events before `sub`, which are held until their revision is complete.
-    pub held: Vec<Bytes>,
+    pub held: Vec<QueuedEvent>,
     pub route: Route,
 }
 
@@ -139,6 +138,13 @@ impl Registry {
 
     pub(super) fn contains(&self, id: WatcherId) -> bool {
         self.watchers.contains_key(&id)
+    }
+
+    pub(super) fn queues(&self) -> Vec<Arc<StreamQueue>> {
+        self.streams
+            .values()
+            .map(|stream| Arc::clone(&stream.queue))
+            .collect()
     }
 
     pub(super) fn add_stream(&mut self, queue: Arc<StreamQueue>) -> StreamId {

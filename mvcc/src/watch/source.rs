@@ -104,5 +104,10 @@ fn load(view: &ReadView, rows: &[RowKey], f: &mut Reader<'_>) -> Result<()> {
 
 fn change(row: RowKey, stored: Bytes) -> Result<Change> {
     let key = stored.slice(Record::of_row(row, &stored)?.key);
-    Ok(Change { row, key, stored })
+    Ok(Change {
+        row,
+        key,
+        stored,
+        replaced: None,
+    })
 }

@@ -4,9 +4,10 @@ use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
+use smallvec::SmallVec;
 
+use super::event::{LazyEvent, QueuedEvent};
 use super::item::WatchItem;
 use crate::pair::Event;
 
@@ -34,15 +35,39 @@ struct Queued {
     bytes: usize,
 }
 
-/// An item whose common case, one event, needs no vector.
+/// The common case, one event, needs no allocation.
+pub(super) type Events = SmallVec<[QueuedEvent; 1]>;
+
 #[derive(Debug)]
 enum Item {
-    One {
+    Events {
         id: i64,
         revision: i64,
-        event: Bytes,
+        events: Events,
     },
-    Whole(WatchItem),
+    Notice(WatchItem),
+}
+
+impl Item {
+    fn events(&self) -> &[QueuedEvent] {
+        match self {
+            Self::Events { events, .. } => events,
+            Self::Notice(_) => &[],
+        }
+    }
+
+    fn unloaded(&self) -> impl Iterator<Item = &Arc<LazyEvent>> {
+        self.events().iter().filter_map(QueuedEvent::unloaded)
+    }
+}
+
+/// The result of [`StreamQueue::drain`].
+pub(super) struct Drained {
+    pub items: Vec<WatchItem>,
+    /// Whether a starved watcher has room again.
+    pub is_relieved: bool,
+    /// The watcher of the last item, if one of its previous values was unreadable.
+    pub failed: Option<i64>,
 }
 
 /// What became of an item.
@@ -103,21 +128,18 @@ impl StreamQueue {
     pub(super) fn oldest_revisions(&self) -> BTreeMap<i64, i64> {
         let mut oldest = BTreeMap::new();
         for queued in &self.state.lock().items {
-            match &queued.item {
-                Item::One { id, revision, .. } => {
-                    oldest.entry(*id).or_insert(*revision);
-                }
-                Item::Whole(WatchItem::Events {
-                    id,
-                    revision,
-                    events,
-                }) => {
-                    oldest.entry(*id).or_insert_with(|| {
-                        let first = events.first().and_then(|event| Event::decode(event).ok());
-                        first.map_or(*revision, |event| event.revision())
-                    });
-                }
-                Item::Whole(_) => {}
+            if let Item::Events {
+                id,
+                revision,
+                events,
+            } = &queued.item
+            {
+                oldest.entry(*id).or_insert_with(|| {
+                    let first = events
+                        .first()
+                        .and_then(|event| Event::decode(event.plain()).ok());
+                    first.map_or(*revision, |event| event.revision())
+                });
             }
         }
         oldest
@@ -131,46 +153,38 @@ impl StreamQueue {
         room
     }
 
-    pub(super) fn push_event(&self, id: i64, revision: i64, event: Bytes) -> Pushed {
-        let bytes = event.len();
-        let item = Item::One {
-            id,
-            revision,
-            event,
-        };
-        self.push_item(item, bytes, true)
-    }
-
     /// Queues events, unless that passes the bound.
-    pub(super) fn push_events(&self, id: i64, revision: i64, events: Vec<Bytes>) -> Pushed {
-        let bytes = events.iter().map(Bytes::len).sum();
-        let item = WatchItem::Events {
-            id,
-            revision,
-            events,
-        };
-        self.push_item(Item::Whole(item), bytes, true)
+    pub(super) fn push_events(&self, id: i64, revision: i64, events: Events) -> Pushed {
+        self.push_item(
+            Item::Events {
+                id,
+                revision,
+                events,
+            },
+            true,
+        )
     }
 
     /// Queues what a catch-up step found, whatever the bound says: the step asked for room before, so
     /// the queue passes its bound by one step's events at most.
-    pub(super) fn push_history(&self, id: i64, revision: i64, events: Vec<Bytes>) -> Pushed {
-        let bytes = events.iter().map(Bytes::len).sum();
-        let item = WatchItem::Events {
-            id,
-            revision,
-            events,
-        };
-        self.push_item(Item::Whole(item), bytes, false)
+    pub(super) fn push_history(&self, id: i64, revision: i64, events: Events) -> Pushed {
+        self.push_item(
+            Item::Events {
+                id,
+                revision,
+                events,
+            },
+            false,
+        )
     }
 
     /// Queues something that is not an event, whatever the bound says: these are small and few.
     pub(super) fn push_notice(&self, item: WatchItem) -> Pushed {
-        self.push_item(Item::Whole(item), 0, false)
+        self.push_item(Item::Notice(item), false)
     }
 
-    fn push_item(&self, item: Item, bytes: usize, bounded: bool) -> Pushed {
-        let bytes = bytes + ITEM_BYTES;
+    fn push_item(&self, item: Item, bounded: bool) -> Pushed {
+        let bytes = item.events().iter().map(QueuedEvent::len).sum::<usize>() + ITEM_BYTES;
         let mut state = self.state.lock();
         if bounded && !state.items.is_empty() && state.bytes + bytes > self.limit_bytes {
             state.starved = true;
@@ -185,39 +199,82 @@ impl StreamQueue {
         }
     }
 
-    /// Items from the front, and whether a starved watcher has room again.
-    pub(super) fn drain(&self, max_bytes: usize) -> (Vec<WatchItem>, bool) {
+    /// The events in the first `max_bytes` that lack their previous values. They stay queued, so that a compaction
+    /// finds them.
+    pub(super) fn unloaded(&self, max_bytes: usize) -> Vec<Arc<LazyEvent>> {
+        let (mut seen, mut unloaded) = (0, Vec::new());
+        for queued in &self.state.lock().items {
+            unloaded.extend(queued.item.unloaded().cloned());
+            seen += queued.bytes;
+            if seen >= max_bytes {
+                break;
+            }
+        }
+        unloaded
+    }
+
+    /// Takes items from the front, up to the first one that is not loaded.
+    pub(super) fn drain(&self, max_bytes: usize) -> Drained {
         let mut state = self.state.lock();
-        let mut taken = 0;
-        let mut items = Vec::new();
+        let (mut taken, mut items, mut failed) = (0, Vec::new(), None);
         while taken < max_bytes.max(1)
-            && let Some(queued) = state.items.pop_front()
+            && failed.is_none()
+            && let Some(queued) = state
+                .items
+                .pop_front_if(|first| first.item.unloaded().next().is_none())
         {
+            if let Item::Events { id, events, .. } = &queued.item {
+                failed = events
+                    .iter()
+                    .any(|event| event.complete().is_none())
+                    .then_some(*id);
+            }
             taken += queued.bytes;
             items.push(queued.item);
         }
         state.bytes -= taken;
-        let relieved = state.starved && state.bytes <= self.limit_bytes / 2;
-        state.starved &= !relieved;
+        let is_relieved = state.starved && state.bytes <= self.limit_bytes / 2;
+        state.starved &= !is_relieved;
         // The conversion allocates, and the writer must not wait for that.
         drop(state);
-        (items.into_iter().map(Into::into).collect(), relieved)
+        let items = items.into_iter().map(Into::into).collect();
+        Drained {
+            items,
+            is_relieved,
+            failed,
+        }
+    }
+
+    /// Removes a failed watcher's later items, which would follow a gap.
+    pub(super) fn discard(&self, watcher: i64) {
+        let mut state = self.state.lock();
+        state.items.retain(|queued| match queued.item {
+            Item::Events { id, .. } | Item::Notice(WatchItem::Progress { id, .. }) => id != watcher,
+            Item::Notice(_) => true,
+        });
+        state.bytes = state.items.iter().map(|queued| queued.bytes).sum();
     }
 }
 
 impl From<Item> for WatchItem {
     fn from(item: Item) -> Self {
         match item {
-            Item::Whole(item) => item,
-            Item::One {
+            Item::Notice(item) => item,
+            Item::Events {
                 id,
                 revision,
-                event,
-            } => Self::Events {
-                id,
-                revision,
-                events: vec![event],
-            },
+                events,
+            } => {
+                let events: Option<_> = events
+                    .iter()
+                    .map(|event| event.complete().cloned())
+                    .collect();
+                events.map_or(Self::Failed { id }, |events| Self::Events {
+                    id,
+                    revision,
+                    events,
+                })
+            }
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::core::Counters;
 #[cfg(doc)]
 use crate::error::Error;
 use crate::error::Result;
-use crate::index::{Bounds, Loaded};
+use crate::index::{Bounds, Loaded, Replaced};
 #[cfg(doc)]
 use crate::range::RangeOptions;
 use crate::range::{Keys, prefix_range};
@@ -63,8 +63,8 @@ impl<'a> WriteTxn<'a> {
             Keys::One(_) => i64::from(self.delete_one(key)?),
             Keys::Range(bounds) => {
                 let count = self.with_index(|txn| txn.writer.index.count_live(bounds))?;
-                if self.written == 0 && count > MANY_KEYS {
-                    self.core.publish_ahead(&self.writer);
+                if count > MANY_KEYS {
+                    self.unblock_readers();
                 }
                 if count > BULK_KEYS && self.core.hub.watchers_of(key, end) == 0 {
                     let main = self.next()?.main;
@@ -87,26 +87,31 @@ impl<'a> WriteTxn<'a> {
         &mut self,
         bounds: Bounds<'_>,
         main: i64,
-        mut store: impl FnMut(&mut Guard<'a>, RowKey, &[u8]),
+        mut store: impl FnMut(&mut Guard<'a>, RowKey, &[u8], Option<Replaced>),
     ) -> Loaded<()> {
         self.core.lessor.detach_range(bounds);
         let guard = self.guard.as_mut().expect("taken only at the end");
-        self.writer.index.tombstone_range(bounds, |key| {
+        self.writer.index.tombstone_range(bounds, |key, replaced| {
             let revision = Revision::new(main, (self.written as u64).cast_signed());
             self.written += 1;
-            store(guard, RowKey::tombstone(revision), key);
+            store(guard, RowKey::tombstone(revision), key, replaced);
             revision
         })
     }
 
     fn delete_with_events(&mut self, bounds: Bounds<'_>, main: i64) -> Loaded<()> {
         let mut changes = std::mem::take(&mut self.changes);
-        let deleted = self.tombstone_range(bounds, main, |guard, row, key| {
+        let deleted = self.tombstone_range(bounds, main, |guard, row, key, replaced| {
             let stored = record::tombstone(key);
             guard.put(KEY, row.encode(), stored.clone());
             // A tombstone ends with its key.
             let key = stored.slice(stored.len() - key.len()..);
-            changes.push(Change { row, key, stored });
+            changes.push(Change {
+                row,
+                key,
+                stored,
+                replaced,
+            });
         });
         self.changes = changes;
         deleted
@@ -114,7 +119,7 @@ impl<'a> WriteTxn<'a> {
 
     fn delete_in_bulk(&mut self, bounds: Bounds<'_>, main: i64) -> Loaded<()> {
         let (mut run, mut stored) = (Run::default(), Vec::new());
-        let deleted = self.tombstone_range(bounds, main, |guard, row, key| {
+        let deleted = self.tombstone_range(bounds, main, |guard, row, key, _| {
             stored.clear();
             record::append_tombstone(key, &mut stored);
             run.push(row.to_array().as_ref(), &stored);
@@ -128,12 +133,13 @@ impl<'a> WriteTxn<'a> {
 
     pub(super) fn delete_one(&mut self, key: &Bytes) -> Result<bool> {
         let revision = self.next()?;
-        if !self.with_index(|txn| txn.writer.index.tombstone(key, revision))? {
+        let replaced = self.with_index(|txn| txn.writer.index.tombstone(key, revision))?;
+        if replaced.is_none() {
             return Ok(false);
         }
         self.core.lessor.detach(key);
         let stored = record::tombstone(key);
-        self.change(RowKey::tombstone(revision), key.clone(), stored);
+        self.change(RowKey::tombstone(revision), key.clone(), stored, replaced);
         Ok(true)
     }
 }

@@ -27,5 +27,7 @@ mod kv;
 mod leases;
 mod restore;
 
+mod cold;
+mod stages;
 mod support;
 mod threads;

@@ -81,24 +81,32 @@ impl PrefixQuotas {
         self.0.load().iter().map(usage).collect()
     }
 
-    /// Reserves what the puts add under each prefix. A put that does not grow its key is always allowed.
-    pub(crate) fn reserve<'a>(
+    /// The puts that a quota covers.
+    pub(crate) fn covered<'a>(
+        &self,
+        puts: impl Iterator<Item = &'a PutRequest>,
+    ) -> Vec<PutRequest> {
+        let quotas = self.0.load();
+        let is_covered = |put: &&PutRequest| {
+            quotas
+                .iter()
+                .any(|quota| put.key.starts_with(quota.prefix.as_bytes()))
+        };
+        puts.filter(is_covered).cloned().collect()
+    }
+
+    /// Reserves the [`growth`] of keys under each prefix. A put that does not grow its key is always allowed.
+    pub(crate) fn reserve(
         &self,
         store: &Store,
-        puts: &(impl Iterator<Item = &'a PutRequest> + Clone),
+        growth: &[(Bytes, u64)],
     ) -> Result<Vec<Reservation>, Status> {
         let mut reservations = Vec::new();
         for quota in self.0.load().iter() {
-            let mut bytes = 0;
-            for put in puts
-                .clone()
-                .filter(|put| put.key.starts_with(quota.prefix.as_bytes()))
-            {
-                bytes += match store.read().get(&put.key)? {
-                    Some(old) => put.value.len().saturating_sub(old.value.len()),
-                    None => put.key.len() + put.value.len() + KEY_OVERHEAD,
-                } as u64;
-            }
+            let own = growth
+                .iter()
+                .filter(|(key, _)| key.starts_with(quota.prefix.as_bytes()));
+            let bytes: u64 = own.map(|(_, bytes)| bytes).sum();
             if bytes == 0 {
                 continue;
             }
@@ -120,6 +128,15 @@ impl PrefixQuotas {
         }
         Ok(reservations)
     }
+}
+
+/// The key of a put, and the bytes that it adds. This reads the current value.
+pub(crate) fn growth(store: &Store, put: &PutRequest) -> Result<(Bytes, u64), Status> {
+    let bytes = match store.read().get(&put.key)? {
+        Some(old) => put.value.len().saturating_sub(old.value.len()),
+        None => put.key.len() + put.value.len() + KEY_OVERHEAD,
+    };
+    Ok((put.key.clone(), bytes as u64))
 }
 
 /// The puts in all branches of a transaction.

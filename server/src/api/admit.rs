@@ -37,7 +37,7 @@ fn is_health_check(core: &Core, who: &Identity, range: &RangeRequest) -> bool {
             && range.revision == 0
             // The exemption must not reveal whether a forbidden key exists.
             && core.auth().check_read(who, &range.key, &range.range_end).is_ok()
-            && matches!(core.store().read().get(&range.key), Ok(None))
+            && core.store().read().range_size(key, b"").keys == 0
     };
     range.range_end.is_empty()
         && (matches!(key, b"health" | b"/registry/health") || is_unused_probe_key())

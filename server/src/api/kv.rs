@@ -10,16 +10,16 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::wire;
 use varve_rpc::{EncodedMessage, Reply, RequestCtx, RpcError, Status, decode, undecodable};
-use varve_state::apply::quota;
 use varve_state::apply::{
     Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, range_options,
 };
+use varve_state::apply::{prefetch, quota};
 use varve_state::auth::Identity;
 use varve_state::propose::{ValidTxn, validate};
 
-use super::blocking::blocking;
+use super::blocking::{Read, blocking};
 use super::{admit, encode, header, listing};
-use crate::admission::cost::Demand;
+use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::prefix_quota;
 use crate::member::core::Core;
 use crate::member::learner;
@@ -59,13 +59,15 @@ async fn read(
     let began = Instant::now();
     let outcome = if request.range_end.is_empty() {
         ctx.account.room().await;
-        let _permit = if is_exempt {
+        let permit = if is_exempt {
             None
         } else {
             admit::unknown_read(work).await?
         };
-        let found = core.store().read().range(&range_options(request));
-        found.map_err(Status::from).map(|found| {
+        let options = range_options(request);
+        let get = move |core: &Core| Ok(core.store().read().range(&options)?);
+        let found = Read::new(&ctx.account, permit, true).run(work, get).await;
+        found.map(|found| {
             work.response_count = found.count;
             let response = encode::range(&core.header(), found);
             admit::was_read(work, response.len());
@@ -135,11 +137,22 @@ pub(super) async fn put(
     let who = admit::enter(work, ctx).await?;
     let demand = Demand::write(message.len());
     let demand = admit::with_watchers(work, demand, [(&request.key[..], &[][..])]);
+    if prefetch::of_put(&request).is_some() {
+        load_rows(
+            work,
+            ctx,
+            &who,
+            demand,
+            &FlatTxn::of(Op::Put(request.clone())),
+        )
+        .await?;
+    }
     work.admit_write(demand).await?;
     if work.has_queued() {
         core.check_quota(quota::put_cost(&request)).await?;
     }
-    if let Err(exceeded) = work.reserve(&std::iter::once(&request)) {
+    let covered = core.admission().prefixes.covered(std::iter::once(&request));
+    if let Err(exceeded) = work.reserve(covered).await {
         // A user who may not write there learns nothing about the prefix.
         core.access(&who).put(&request)?;
         return Err(exceeded);
@@ -162,8 +175,9 @@ pub(super) async fn delete_range(
     let who = admit::enter(work, ctx).await?;
     let demand = Demand::delete(core.store(), &request, message.len());
     let demand = admit::with_watchers(work, demand, [(&request.key[..], &request.range_end[..])]);
-    let _turn =
-        listing::turn_if_many(work, ctx, demand, [Op::DeleteRange(request.clone())].iter()).await?;
+    let as_txn = FlatTxn::of(Op::DeleteRange(request.clone()));
+    let _turn = listing::turn_if_many(work, ctx, demand, as_txn.all_operations()).await?;
+    load_rows(work, ctx, &who, demand, &as_txn).await?;
     work.admit_write(demand).await?;
     match work.apply(core.propose_for(&who, &request).await?).await? {
         Applied::DeleteRange {
@@ -209,11 +223,16 @@ pub(super) async fn txn(
         let demand = Demand::txn(core.store(), &request, message.len());
         let demand = admit::with_watchers(work, demand, admit::changed_keys(&request));
         let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
+        load_rows(work, ctx, &who, demand, &request).await?;
         work.admit_write(demand).await?;
         if work.has_queued() {
             core.check_txn_quota(&request).await?;
         }
-        if let Err(exceeded) = work.reserve(&prefix_quota::puts(&request)) {
+        let covered = core
+            .admission()
+            .prefixes
+            .covered(prefix_quota::puts(&request));
+        if let Err(exceeded) = work.reserve(covered).await {
             core.access(&who).txn(&request)?;
             return Err(exceeded);
         }
@@ -223,6 +242,40 @@ pub(super) async fn txn(
         apply_txn(core, work, &who, &request).await?
     };
     Ok(encode::txn(&core.header(), applied))
+}
+
+/// Prefetches the rows of a write, before it takes a place in the write window. A caller without permission causes no
+/// I/O, and gets its error when the entry is applied.
+async fn load_rows(
+    work: &mut Work,
+    ctx: &RequestCtx,
+    who: &Identity,
+    demand: Demand,
+    txn: &FlatTxn,
+) -> Result<(), Status> {
+    let ranges = prefetch::of_txn(txn);
+    if ranges.is_empty() || work.core.access(who).txn(txn).is_err() {
+        return Ok(());
+    }
+    work.demand = demand;
+    let is_short = ranges.iter().all(|range| range.end.is_empty()) && demand.cost() < READ_SLOT / 4;
+    // Boxed, so that the future of a plain write stays small.
+    Box::pin(async {
+        let permit = if is_short {
+            None
+        } else {
+            Some(work.admit_read(demand).await?)
+        };
+        let txn = txn.clone();
+        let load = move |core: &Core| {
+            prefetch::load(core.store(), &txn);
+            Ok(())
+        };
+        Read::new(&ctx.account, permit, is_short)
+            .run(work, load)
+            .await
+    })
+    .await
 }
 
 async fn apply_txn(
@@ -253,18 +306,17 @@ async fn read_txn(
     let demand = Demand::txn(core.store(), &request, 0);
     let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
     let permit = work.admit_read(demand).await?;
-    let reader = Arc::clone(core);
-    let applied = blocking(move || {
-        let _permit = permit;
-        let view = reader.store().read();
-        let evaluated = eval_read_only(&request, &view);
-        if let Err(ApplyError::Broken(error)) = &evaluated {
-            // A stored pair that does not parse: the store takes it as it is and cannot know.
-            view.backend_view().report_damage(error);
-        }
-        Ok(evaluated?)
-    })
-    .await;
+    let applied = Read::new(&ctx.account, Some(permit), false)
+        .run(work, move |core| {
+            let view = core.store().read();
+            let evaluated = eval_read_only(&request, &view);
+            if let Err(ApplyError::Broken(error)) = &evaluated {
+                // A stored pair that does not parse: the store takes it as it is and cannot know.
+                view.backend_view().report_damage(error);
+            }
+            Ok(evaluated?)
+        })
+        .await;
     core.still_permitted(&who)?;
     applied
 }

@@ -12,7 +12,7 @@ use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};
 use varve_state::apply::{Op, range_options};
 
-use super::blocking::blocking;
+use super::blocking::{Read, blocking};
 use super::encode::RangeAnswer;
 use super::pairs::{Pairs, is_found_at_once};
 use super::{admit, long_range};
@@ -46,23 +46,20 @@ pub(super) async fn read(
     let demand = Demand::range(&core.store().read(), &request);
     let permit = work.admit_read(demand).await?;
     let limit = account.allowance(SHORT_BYTES);
-    let short = if reads_little(&request) {
-        // Nothing waits before the answer is counted.
-        let _permit = permit;
-        read_up_to(core, &options, limit, || true)?
-    } else if ctx.takes_parts && is_surely_long(core, &options, limit) {
+    let is_short = reads_little(&request);
+    let short = if !is_short && ctx.takes_parts && is_surely_long(core, &options, limit) {
         drop(permit);
         None
     } else {
-        let charge = account.charge(limit);
-        let (core, options) = (Arc::clone(core), options.clone());
-        let short = blocking(move || {
-            let _permit = permit;
-            read_up_to(&core, &options, limit, || true)
-        });
-        let short = short.await?;
-        drop(charge);
-        short
+        let (read, options) = (
+            Read {
+                bytes: limit,
+                ..Read::new(account, Some(permit), is_short)
+            },
+            options.clone(),
+        );
+        read.run(work, move |core| read_up_to(core, &options, limit, || true))
+            .await?
     };
     if let Some((answer, count)) = short {
         work.response_count = count;

@@ -45,7 +45,7 @@ pub(super) async fn alarm(
 }
 
 /// What this member knows of itself, without asking another.
-pub(super) fn status(core: &Core) -> Result<EncodedMessage, Status> {
+pub(super) async fn status(core: &Core) -> Result<EncodedMessage, Status> {
     let compat = core.config().compat;
     let raft = core.raft_status();
     let sizes = core.store().backend().sizes();
@@ -71,10 +71,10 @@ pub(super) fn status(core: &Core) -> Result<EncodedMessage, Status> {
         ..StatusResponse::default()
     };
     if compat.has_36_fields() {
-        response.storage_version = core.schema_version().unwrap_or_default();
+        response.storage_version = core.schema_version().await.unwrap_or_default();
         // etcd reports the flag's value; without a limit that is any negative number.
         response.db_size_quota = core.config().quota_backend_bytes.unwrap_or(-1);
-        let downgrade = core.downgrade()?;
+        let downgrade = core.downgrade().await?;
         response.downgrade_info = Some(DowngradeInfo {
             enabled: downgrade.target().is_some(),
             target_version: downgrade.target().unwrap_or_default().to_owned(),

@@ -49,8 +49,8 @@ impl Probe for CoreProbe {
         self.core.cluster_version()
     }
 
-    fn storage_version(&self) -> Option<String> {
-        self.core.schema_version()
+    async fn storage_version(&self) -> Option<String> {
+        self.core.schema_version().await
     }
 
     fn sample(&self) -> Sample {

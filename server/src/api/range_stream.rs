@@ -11,7 +11,7 @@ use varve_rpc::{RequestCtx, Status};
 use varve_state::apply::range_options;
 use varve_state::propose::validate;
 
-use super::blocking::blocking;
+use super::blocking::{Read, blocking};
 use super::outbound::Outbound;
 use super::pairs::Pairs;
 use super::{admit, encode};
@@ -56,11 +56,12 @@ pub(super) async fn serve(
     loop {
         let loaded;
         let permit = rest.admit_read(Demand::read(0, PIECE_BYTES as u64)).await?;
-        (pairs, loaded) = blocking(move || {
-            let _permit = permit;
-            pairs.load().map(|loaded| (pairs, loaded))
-        })
-        .await?;
+        (pairs, loaded) = Read::new(&ctx.account, Some(permit), false)
+            .run(work, move |_| {
+                let mut pairs = pairs.clone();
+                pairs.load().map(|loaded| (pairs, loaded))
+            })
+            .await?;
         if loaded.is_empty() {
             break;
         }

@@ -323,7 +323,11 @@ impl Session<'_> {
     /// Sends queued items, up to [`DRAIN_BYTES`]. Returns how many revisions had events.
     async fn drain(&mut self, now: Instant) -> Result<usize, Status> {
         let (mut revisions, mut newest) = (0, 0);
-        for item in self.stream.drain(DRAIN_BYTES) {
+        if let Some(load) = self.stream.load_cached(DRAIN_BYTES) {
+            crate::runtime::simulate_disk_wait().await;
+            self.core.disk().offload(load).await?;
+        }
+        for item in self.stream.drain_loaded(DRAIN_BYTES) {
             match item {
                 WatchItem::Events {
                     id,
@@ -353,7 +357,10 @@ impl Session<'_> {
                     self.outbox.flush().await?;
                     return Err(RpcError::Stopped.into());
                 }
-                WatchItem::Progress { id, revision } => {
+                WatchItem::Progress { id, mut revision } => {
+                    if crate::seeded::RecoveryBug::ProgressPassesEvent.is_enabled() {
+                        revision = self.core.store().revision();
+                    }
                     if id == NO_WATCHER || self.watchers.contains_key(&id) {
                         let answer = Answer {
                             watch_id: id,

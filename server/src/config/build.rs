@@ -243,6 +243,7 @@ pub(crate) fn build(
             flags.disable_actions.as_deref().unwrap_or_default(),
         )?,
         scrub_rate: flags.scrub_rate(),
+        scrub_interval: flags.scrub_interval().max(Duration::from_secs(1)),
         max_txn_ops: flags.max_txn_ops(),
         max_request_bytes,
         max_in_flight_bytes: limits::in_flight_bytes(

@@ -21,6 +21,15 @@ const PIN_TIMEOUT: Duration = REACH_TIMEOUT.saturating_add(Duration::from_secs(2
 /// A peer has to read its whole database to respond.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
 
+/// How fast the members read their databases.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Speed {
+    /// At `--scrub-rate`.
+    Paced,
+    /// A repair waits for the result.
+    Full,
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct State {
     pub(crate) digest: Digest,
@@ -156,7 +165,12 @@ pub(crate) async fn respond(
         Err(Missed::NotReached) => StateResponse::NotReached,
         Ok(_) if !request.hash_keys => StateResponse::Pinned,
         Ok(pinned) => {
-            let state = state_of(core, pinned).await?;
+            let speed = if request.is_paced {
+                Speed::Paced
+            } else {
+                Speed::Full
+            };
+            let state = state_of(core, pinned, speed).await?;
             StateResponse::State {
                 digest: state.digest,
                 is_copy: state.is_copy,
@@ -166,11 +180,17 @@ pub(crate) async fn respond(
     })
 }
 
-async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>) -> Result<State, String> {
-    let core = Arc::clone(core);
+async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>, speed: Speed) -> Result<State, String> {
+    let (core, waiting) = (Arc::clone(core), Arc::new(()));
+    let caller = Arc::downgrade(&waiting);
     let read = move || {
         Ok(State {
-            digest: pinned.digest()?,
+            digest: match speed {
+                Speed::Paced => {
+                    pinned.paced_digest(&core.scrub_pacer, || caller.strong_count() > 0)?
+                }
+                Speed::Full => pinned.digest()?,
+            },
             is_copy: core.database_is_copy(),
             is_from_log: fingerprint(&core).is_some_and(|found| found.is_from_empty),
         })
@@ -191,10 +211,31 @@ fn fingerprint(core: &Core) -> Option<Fingerprint> {
     Fingerprint::of(&*snapshot)
 }
 
-async fn ask(core: &Core, member: &Member, index: u64, hash_keys: bool) -> Option<StateResponse> {
-    let body = StateRequest { index, hash_keys };
+/// The longest that a paced comparison should take. Each member starts its own, and they share the rate with the scrub.
+pub(super) fn paced_duration(core: &Core) -> Duration {
+    let scans = core.cluster().read().members().count() as u64 + 1;
+    let bytes = core.store().backend().sizes().total_bytes;
+    core.scrub_pacer.time_for(2 * scans * bytes)
+}
+
+/// Pins `index` on the member, and hashes it if there is a speed.
+async fn ask(
+    core: &Core,
+    member: &Member,
+    index: u64,
+    hash: Option<Speed>,
+) -> Option<StateResponse> {
+    let body = StateRequest {
+        index,
+        hash_keys: hash.is_some(),
+        is_paced: hash == Some(Speed::Paced),
+    };
     let request = routes::request(routes::STATE, core.header().cluster_id, &body);
-    let timeout = if hash_keys { HASH_TIMEOUT } else { PIN_TIMEOUT };
+    let timeout = match hash {
+        None => PIN_TIMEOUT,
+        Some(Speed::Full) => HASH_TIMEOUT,
+        Some(Speed::Paced) => HASH_TIMEOUT + paced_duration(core),
+    };
     let response = core.peer_client().call_member(member, request, timeout);
     response.await.ok()?
 }
@@ -208,6 +249,7 @@ pub(super) async fn etcd_url<'a>(
     let body = StateRequest {
         index: 0,
         hash_keys: false,
+        is_paced: false,
     };
     let mut failure = varve_raftnode::PeerError::NoUrls.into();
     for url in &member.peer_urls {
@@ -241,7 +283,7 @@ async fn pin_together<'a>(
                 _ => core.pins().pin(index).await.ok(),
             }
         };
-        let theirs = join_all(peers.iter().map(|peer| ask(core, peer, index, false)));
+        let theirs = join_all(peers.iter().map(|peer| ask(core, peer, index, None)));
         let (own, responses) = tokio::join!(own, theirs);
         let (mut pinned, mut passed) = (Vec::new(), None);
         for (peer, response) in std::mem::take(&mut peers).into_iter().zip(responses) {
@@ -267,7 +309,11 @@ async fn pin_together<'a>(
 }
 
 /// Compares this member with the other voters, except `excluded`. Returns `None` if none of them can be compared.
-pub(crate) async fn compare(core: &Arc<Core>, excluded: Option<u64>) -> Option<Comparison> {
+pub(crate) async fn compare(
+    core: &Arc<Core>,
+    excluded: Option<u64>,
+    speed: Speed,
+) -> Option<Comparison> {
     let voters = other_voters(core, excluded);
     let (own, pinned) = pin_together(core, voters.iter().collect()).await?;
     if pinned.is_empty() {
@@ -276,7 +322,7 @@ pub(crate) async fn compare(core: &Arc<Core>, excluded: Option<u64>) -> Option<C
     let index = own.index;
     let theirs = voters.iter().map(async |voter| {
         let response = if pinned.contains(&voter) {
-            ask(core, voter, index, true).await
+            ask(core, voter, index, Some(speed)).await
         } else {
             None
         };
@@ -296,7 +342,7 @@ pub(crate) async fn compare(core: &Arc<Core>, excluded: Option<u64>) -> Option<C
             _ => (voter.id, None),
         }
     });
-    let (own, mut peers) = tokio::join!(state_of(core, own), join_all(theirs));
+    let (own, mut peers) = tokio::join!(state_of(core, own, speed), join_all(theirs));
     let own = own.ok()?;
     for state in peers.iter_mut().filter_map(|(_, state)| state.as_mut()) {
         state.digest = state.digest.comparable_to(own.digest);
@@ -313,7 +359,7 @@ pub(crate) fn other_voters(core: &Core, excluded: Option<u64>) -> Vec<Member> {
 /// This member's response to [`routes::CONFIRM`].
 pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
     let voters = other_voters(core, Some(recipient));
-    if let Some(compared) = compare(core, Some(recipient)).await {
+    if let Some(compared) = compare(core, Some(recipient), Speed::Full).await {
         return compared.standing();
     }
     // etcd can confirm the keys. Its releases hash differently, so a mismatch proves nothing.

@@ -11,21 +11,22 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, sleep_until};
 use varve_backend::ScrubPosition;
 
-use super::comparison::{Comparison, compare, differences, other_voters};
+use super::comparison::{Comparison, Speed, compare, differences, other_voters, paced_duration};
 use crate::member::core::Core;
 use crate::runtime::{spawn_blocking, unix_ms};
 use crate::seeded::RecoveryBug;
 use results::{Method, Outcome, Results};
 
-const STEP_BYTES: u64 = 1 << 20;
+const STEP_BYTES: u64 = varve_vfs::IoBudget::STEP_BYTES as u64;
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(10);
-/// A pass is followed by a pause of this many times its duration, and of at least `MIN_PAUSE`.
-const PAUSE_FACTOR: u32 = 10;
-const MIN_PAUSE: Duration = Duration::from_secs(30);
-/// A pass is overdue after twice the time that its rate allows, plus this.
+/// A failed pass or an unsettled comparison is repeated after this pause, which doubles up to `--scrub-interval`.
+const FIRST_REPEAT_AFTER: Duration = Duration::from_secs(30);
+/// An alert fires if a standby has matched no voter for six hours.
+const LEARNER_INTERVAL: Duration = Duration::from_hours(3);
+/// A pass is overdue after the time that its rate allows for all members' scans, plus this.
 const GRACE: Duration = Duration::from_mins(30);
 /// How often a step is tried after I/O errors, which say nothing about the data.
 const READ_ATTEMPTS: u32 = 5;
@@ -51,38 +52,68 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>, restart_from: Insta
     if core.config().scrub_rate == 0 {
         return;
     }
-    let mut pause = FIRST_PASS_AFTER;
-    set_deadline(core, pause);
+    let interval = core.config().scrub_interval;
+    set_deadline(core, FIRST_PASS_AFTER);
+    sleep(FIRST_PASS_AFTER).await;
+    let (mut pass_due, mut repeat_after) = (Instant::now(), FIRST_REPEAT_AFTER);
     loop {
-        sleep(pause).await;
-        let began = Instant::now();
-        let result = pass(core, results, restart_from).await;
-        pause = (began.elapsed() * PAUSE_FACTOR).max(MIN_PAUSE);
+        let result = if pass_due <= Instant::now() {
+            Some(scrub(core).await)
+        } else {
+            None
+        };
+        let peers = peer_ids(core);
+        check_peers(core, results, restart_from).await;
+        let has_failed = matches!(result, Some(Err(_)));
         match result {
-            Ok(()) => {
+            Some(Ok(())) => {
                 core.metrics().faults().scrub_passes.inc();
-                set_deadline(core, pause);
+                set_deadline(core, interval);
+                pass_due = Instant::now() + interval;
             }
-            Err(error) => tracing::error!(error, "failed to scrub the database"),
+            Some(Err(error)) => {
+                tracing::error!(error, "failed to scrub the database");
+                pass_due = Instant::now() + repeat_after.min(interval);
+            }
+            None => {}
+        }
+        let is_settled = || results.all_match() && !core.database_is_copy();
+        if !has_failed && is_settled() {
+            repeat_after = FIRST_REPEAT_AFTER;
+        }
+        let (compared_at, repeat_due) = (Instant::now(), Instant::now() + repeat_after);
+        repeat_after = (2 * repeat_after).min(interval);
+        while Instant::now() < pass_due {
+            // A new member or a received snapshot should not wait hours for its first comparison.
+            if peer_ids(core) != peers {
+                repeat_after = FIRST_REPEAT_AFTER;
+                break;
+            }
+            let is_stale = core.is_passive_learner() && compared_at.elapsed() >= LEARNER_INTERVAL;
+            if is_stale || (repeat_due <= Instant::now() && !is_settled()) {
+                break;
+            }
+            sleep_until(pass_due.min(Instant::now() + FIRST_REPEAT_AFTER)).await;
         }
     }
 }
 
-async fn pass(
-    core: &Arc<Core>,
-    results: &Results<'_>,
-    restart_from: Instant,
-) -> Result<(), String> {
-    let result = scrub(core).await;
-    if outvoted(core, results).await.is_some() {
+fn peer_ids(core: &Core) -> Vec<u64> {
+    other_voters(core, None)
+        .iter()
+        .map(|voter| voter.id)
+        .collect()
+}
+
+async fn check_peers(core: &Arc<Core>, results: &Results<'_>, restart_from: Instant) {
+    if outvoted(core, results, Speed::Paced).await.is_some() {
         sleep(RETRY_AFTER).await;
         stop_if_outvoted(core, results, restart_from).await;
     }
-    result
 }
 
 async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>, restart_from: Instant) {
-    let Some((difference, compared)) = outvoted(core, results).await else {
+    let Some((difference, compared)) = outvoted(core, results, Speed::Full).await else {
         return;
     };
     let donor = if Instant::now() < restart_from {
@@ -108,7 +139,8 @@ async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>, restart_from:
 #[cfg(feature = "stepped")]
 pub(crate) async fn pass_now(core: Arc<Core>) {
     // The store reports corruption itself.
-    drop(pass(&core, &Results::new(&core), Instant::now()).await);
+    drop(scrub(&core).await);
+    check_peers(&core, &Results::new(&core), Instant::now()).await;
 }
 
 /// Compares this member with its peers once, without a timer.
@@ -118,19 +150,18 @@ pub(crate) async fn compare_now(core: Arc<Core>) {
 }
 
 fn set_deadline(core: &Core, pause: Duration) {
-    let bytes = core.store().backend().sizes().total_bytes;
-    let seconds = (pause + GRACE).as_secs() + 2 * bytes / core.config().scrub_rate;
+    let seconds = (pause + GRACE + paced_duration(core)).as_secs();
     let deadline = i64::try_from(unix_ms() / 1000 + seconds).unwrap_or(i64::MAX);
     core.metrics().faults().scrub_deadline.set(deadline);
 }
 
 async fn scrub(core: &Core) -> Result<(), String> {
-    let rate = core.config().scrub_rate;
-    let bytes = STEP_BYTES.min(rate);
+    let bytes = STEP_BYTES.min(core.config().scrub_rate);
     let (mut position, mut failures) = (Some(ScrubPosition::default()), 0);
     while let Some(from) = position {
-        let backend = core.store().backend().clone();
+        let (backend, began) = (core.store().backend().clone(), Instant::now());
         let step = spawn_blocking(move || backend.scrub(from, bytes)).await;
+        let next_step = core.scrub_pacer.charge(bytes, began);
         match step.map_err(|error| error.to_string())? {
             Ok(next) => (position, failures) = (next, 0),
             Err(error) if error.is_io() && failures + 1 < READ_ATTEMPTS => {
@@ -140,14 +171,18 @@ async fn scrub(core: &Core) -> Result<(), String> {
             }
             Err(error) => return Err(error.to_string()),
         }
-        sleep(Duration::from_micros(bytes * 1_000_000 / rate)).await;
+        sleep_until(next_step).await;
     }
     Ok(())
 }
 
 /// Describes the difference if a quorum of voters agrees on a state other than this member's.
-async fn outvoted(core: &Arc<Core>, results: &Results<'_>) -> Option<(String, Comparison)> {
-    let compared = compare(core, None).await;
+async fn outvoted(
+    core: &Arc<Core>,
+    results: &Results<'_>,
+    speed: Speed,
+) -> Option<(String, Comparison)> {
+    let compared = compare(core, None, speed).await;
     for voter in other_voters(core, None) {
         let outcome = compared.as_ref().and_then(|compared| {
             let (_, state) = compared.peers.iter().find(|(id, _)| *id == voter.id)?;

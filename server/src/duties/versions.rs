@@ -114,7 +114,7 @@ pub(crate) async fn end_downgrade(
     term: u64,
     servers: impl Future<Output = Option<Servers>>,
 ) -> Result<(), Status> {
-    if downgrade_target(core)?.is_none() {
+    if downgrade_target(core).await?.is_none() {
         return Ok(());
     }
     if !downgrade_is_over(core, servers.await).await? {
@@ -136,8 +136,8 @@ fn agreed(core: &Core) -> Option<Minor> {
     core.cluster().read().version().and_then(minor)
 }
 
-fn downgrade_target(core: &Core) -> Result<Option<Minor>, Status> {
-    let target = core.downgrade()?.target().and_then(minor);
+async fn downgrade_target(core: &Core) -> Result<Option<Minor>, Status> {
+    let target = core.downgrade().await?.target().and_then(minor);
     Ok(target.filter(|_| !core.seeded().forgets_downgrades() || target != agreed(core)))
 }
 
@@ -155,22 +155,23 @@ pub(crate) fn text((major, minor): Minor) -> String {
 
 /// The cluster version to set, if it should change.
 async fn version_change(core: &Core, servers: Option<Servers>) -> Result<Option<Change>, Status> {
-    let decided = || {
-        let (from, target) = (agreed(core), downgrade_target(core)?);
+    let decided = || async move {
+        let (target, from) = (downgrade_target(core).await?, agreed(core));
         Ok::<_, Status>((from, decide(core.config().compat, from, target, servers)))
     };
-    if decided()?.1 == Decision::Keep {
+    if decided().await?.1 == Decision::Keep {
         return Ok(None);
     }
     // Once more, by everything that is committed.
     core.linearizable_read().await?;
-    match decided()? {
+    match decided().await? {
         (_, Decision::Keep) => Ok(None),
         (from, Decision::Set(to)) => Ok(Some(Change { from, to })),
         (from, Decision::CannotDowngrade) => {
+            let target = downgrade_target(core).await?;
             tracing::error!(
                 cluster_version = from.map(text),
-                target = downgrade_target(core)?.map(text),
+                target = target.map(text),
                 "the downgrade target is incompatible with the members' versions; run `etcdctl downgrade cancel`"
             );
             Ok(None)
@@ -180,19 +181,19 @@ async fn version_change(core: &Core, servers: Option<Servers>) -> Result<Option<
 
 /// Whether a downgrade is under way and every server runs its target.
 async fn downgrade_is_over(core: &Core, servers: Option<Servers>) -> Result<bool, Status> {
-    let over = || {
-        let target = downgrade_target(core)?;
+    let over = || async move {
+        let target = downgrade_target(core).await?;
         Ok::<_, Status>(
             target
                 .zip(servers)
                 .is_some_and(|(to, all)| has_arrived(to, all)),
         )
     };
-    if !over()? {
+    if !over().await? {
         return Ok(false);
     }
     core.linearizable_read().await?;
-    over()
+    over().await
 }
 
 /// What the members' servers run; `None` unless all of them answer.

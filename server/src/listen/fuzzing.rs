@@ -117,7 +117,7 @@ impl Probe for Nobody {
     fn cluster_version(&self) -> Option<String> {
         None
     }
-    fn storage_version(&self) -> Option<String> {
+    async fn storage_version(&self) -> Option<String> {
         None
     }
     fn progress(&self) -> impl Future<Output = Option<ClusterProgress>> + Send {

@@ -138,7 +138,7 @@ impl PeerHttp {
         let path = request.uri().path().to_owned();
         match path.as_str() {
             "/members" => self.members(request.method()),
-            "/version" => self.version(request.method()),
+            "/version" => self.version(request.method()).await,
             "/members/hashkv" => self.hash_kv(request).await,
             "/leases" | "/leases/internal" => self.lease(request).await,
             "/downgrade/enabled" => self.downgrade_enabled(request.method()).await,

@@ -33,8 +33,10 @@ use crate::member::backlog::BacklogLimit;
 use crate::member::checkpoints::Checkpoints;
 use crate::member::copy;
 use crate::member::digest::Pins;
+use crate::member::disk::DiskReads;
 use crate::member::events::{LeaderElected, LeaderWatch};
 use crate::member::handover::Handover;
+use crate::member::pacing::ScrubPacer;
 use crate::member::quota_state::Quota;
 use crate::member::readers::Readers;
 use crate::member::reads;
@@ -100,6 +102,7 @@ pub(crate) struct Core {
     request_timeout: Duration,
     quota: Quota,
     admission: Admission,
+    pub(crate) scrub_pacer: ScrubPacer,
     pub(super) backlog_limit: BacklogLimit,
     ledger: Arc<Ledger>,
     watches: Watches,
@@ -137,6 +140,7 @@ impl Core {
             request_timeout: Duration::from_secs(5) + 2 * parts.config.election_timeout,
             quota: Quota::default(),
             admission: Admission::new(&parts.config, Instant::now()),
+            scrub_pacer: ScrubPacer::new(parts.config.scrub_rate),
             backlog_limit: BacklogLimit::default(),
             ledger: Ledger::new(Instant::now()),
             watches: Watches::default(),
@@ -333,9 +337,9 @@ impl Core {
 
     /// The release whose schema the database has, such as `3.6.0`; `None` for one of etcd 3.4, and for one
     /// that cannot be read.
-    pub(crate) fn schema_version(&self) -> Option<String> {
-        let view = self.parts.store.backend().view();
-        stored_versions::schema_version(&view).unwrap_or_else(|error| {
+    pub(crate) async fn schema_version(&self) -> Option<String> {
+        let read = |store: &Store| Ok(stored_versions::schema_version(&store.backend().view())?);
+        self.disk().read(read).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "failed to detect the schema version");
             None
         })
@@ -354,9 +358,16 @@ impl Core {
     ///
     /// # Errors
     /// The database could not be read.
-    pub(crate) fn downgrade(&self) -> Result<Downgrade, Status> {
-        let view = self.parts.store.backend().view();
-        Downgrade::load(&view).map_err(|e| Status::unknown(e.to_string()))
+    pub(crate) async fn downgrade(&self) -> Result<Downgrade, Status> {
+        let read = |store: &Store| {
+            Downgrade::load(&store.backend().view()).map_err(|e| Status::unknown(e.to_string()))
+        };
+        self.disk().read(read).await
+    }
+
+    /// Use this for each read of a row on an event loop.
+    pub(crate) fn disk(&self) -> &DiskReads {
+        &self.pins().disk
     }
 
     /// The active alarms.

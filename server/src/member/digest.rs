@@ -3,6 +3,7 @@
 //! An entry changes the membership, the rows and the key index one after another, and a view's consistent index can even
 //! advance after the view was taken. A view is therefore pinned only if its index is that of the last *completed* entry.
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -15,6 +16,8 @@ use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
 use varve_state::directory::repair::replicated;
 
+use super::disk::DiskReads;
+use super::pacing::ScrubPacer;
 use super::readers::{Readers, Revocable};
 use crate::config::EngineKind;
 use crate::peers::routes::Digest;
@@ -39,12 +42,40 @@ pub(crate) struct Pinned {
     view: Arc<Revocable<ReadView>>,
     membership: Membership,
     digest: OnceLock<Result<Digest, String>>,
+    /// Set by a caller that must not wait for a paced scan.
+    is_urgent: AtomicBool,
 }
 
 impl Pinned {
     /// Reads the whole database on the first call. Fails if the view is revoked before that ends.
     pub(crate) fn digest(&self) -> Result<Digest, String> {
-        let compute = || self.view.scan(|view, proceed| self.compute(view, proceed));
+        self.is_urgent.store(true, Ordering::Relaxed);
+        self.digest_with(&|| ())
+    }
+
+    /// Like [`digest`](Self::digest), at the scrub's rate. That can take long, so it also fails once `is_wanted` is false.
+    pub(crate) fn paced_digest(
+        &self,
+        pacer: &ScrubPacer,
+        is_wanted: impl Fn() -> bool,
+    ) -> Result<Digest, String> {
+        self.digest_with(&pacer.for_scan(|| {
+            let is_urgent = self.is_urgent.load(Ordering::Relaxed);
+            if !is_urgent && !is_wanted() {
+                self.view.release();
+            }
+            !is_urgent && self.view.check().is_ok()
+        }))
+    }
+
+    fn digest_with(&self, pace: &dyn Fn()) -> Result<Digest, String> {
+        let scan = |view: &ReadView, proceed: &dyn Fn() -> bool| {
+            self.compute(view, &|| {
+                pace();
+                proceed()
+            })
+        };
+        let compute = || self.view.scan(scan);
         let digest = self.digest.get_or_init(compute).clone();
         // The pin lasts for further requests, which need only the digest.
         self.view.release();
@@ -114,6 +145,7 @@ struct State {
 pub(crate) struct Pins {
     store: Store,
     pub(super) readers: Arc<Readers>,
+    pub(super) disk: DiskReads,
     state: Mutex<State>,
 }
 
@@ -127,6 +159,7 @@ impl Pins {
     pub(crate) fn new(store: Store, engine: EngineKind, quota: Option<u64>) -> Arc<Self> {
         Arc::new(Self {
             readers: Readers::new(store.backend(), engine, quota),
+            disk: DiskReads::new(store.clone()),
             store,
             state: Mutex::default(),
         })
@@ -157,7 +190,13 @@ impl Pins {
         self.serve_waiting(&mut state);
     }
 
-    /// Called by the applier after each entry, including replayed ones that the database already has.
+    /// Whether a caller waits for an index, which the applier must then not skip.
+    pub(crate) fn is_awaited(&self) -> bool {
+        let state = self.state.lock();
+        state.waiting.iter().any(|(_, caller)| !caller.is_closed())
+    }
+
+    /// Called by the applier after each entry or group, including replayed ones that the database already has.
     pub(crate) fn reached(&self, index: u64) {
         let mut state = self.state.lock();
         state.completed = state.completed.max(Some(index));
@@ -180,6 +219,7 @@ impl Pins {
                 view,
                 membership: state.membership,
                 digest: OnceLock::new(),
+                is_urgent: AtomicBool::new(false),
             })
         });
         for (_, caller) in state.waiting.extract_if(.., |(from, _)| *from <= index) {
@@ -191,6 +231,9 @@ impl Pins {
 
     /// Pins the current state, or else the first one from `index` on.
     pub(crate) async fn pin_from(&self, index: u64) -> Option<Arc<Pinned>> {
+        // The same read follows under the lock, where it must find its page cached.
+        let applied = |store: &Store| Ok(applied_index(&store.backend().view()));
+        self.disk.read(applied).await.ok()?;
         let (caller, pinned) = oneshot::channel();
         {
             let mut state = self.state.lock();

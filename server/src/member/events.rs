@@ -34,6 +34,10 @@ impl ApplyObserver for AppliedObserver {
         self.pins.reached(index);
     }
 
+    fn wants_each_entry(&self) -> bool {
+        self.pins.is_awaited()
+    }
+
     fn raft_configured(&self, state: &varve_proto::raftpb::ConfState) {
         self.pins.set_conf_state(state);
     }

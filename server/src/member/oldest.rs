@@ -30,7 +30,7 @@ impl Core {
     /// The release of the downgrade target or the cluster version. Until that is decided, queries the members.
     pub(crate) async fn oldest_release(&self) -> Result<CompatVersion, Status> {
         let own = self.config().compat;
-        let target = self.downgrade()?.target().and_then(release);
+        let target = self.downgrade().await?.target().and_then(release);
         if let Some(agreed) = target.or_else(|| release(&self.cluster_version()?)) {
             return Ok(agreed.min(own));
         }

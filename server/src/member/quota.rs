@@ -10,12 +10,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use varve_proto::etcdserverpb::AlarmRequest;
+use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};
 use varve_state::apply::quota::{counted_bytes, txn_cost};
 use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
 pub(crate) use super::quota_state::reserve_bytes;
+use crate::admission::prefix_quota::{Reservation, growth};
 use crate::runtime::spawn_blocking;
 
 /// The key through which Kubernetes' API servers coordinate compaction.
@@ -76,6 +78,21 @@ impl Core {
         is_active
     }
 
+    /// Reserves what the puts add under each prefix that has a quota.
+    pub(crate) async fn reserve_prefixes(
+        &self,
+        covered: Vec<PutRequest>,
+    ) -> Result<Vec<Reservation>, Status> {
+        if covered.is_empty() {
+            return Ok(Vec::new());
+        }
+        let growth = self
+            .disk()
+            .read(move |store| covered.iter().map(|put| growth(store, put)).collect());
+        let growth: Vec<_> = growth.await?;
+        self.admission().prefixes.reserve(self.store(), &growth)
+    }
+
     /// Logs etcd's message for a write that exceeds the quota.
     pub(crate) fn log_quota_exceeded(&self) {
         let quota = self.config().quota_bytes().unwrap_or(0);
@@ -88,8 +105,7 @@ impl Core {
     }
 
     fn has_compactor_key(&self) -> bool {
-        // A failed read stops the member through the backend's failure handler.
-        matches!(self.store().read().get(COMPACTOR_KEY), Ok(Some(_)))
+        self.store().read().range_size(COMPACTOR_KEY, b"").keys > 0
     }
 
     async fn check_near_quota(&self, quota: u64, cost: u64) -> Result<(), Status> {

@@ -224,6 +224,9 @@ pub(crate) struct StateRequest {
     pub(crate) index: u64,
     /// Hashing reads the whole database, so it is requested only once all members have pinned the index.
     pub(crate) hash_keys: bool,
+    /// Whether to hash at the scrub's rate. Varve 0.3 ignores it.
+    #[serde(default)]
+    pub(crate) is_paced: bool,
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

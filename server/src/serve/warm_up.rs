@@ -5,17 +5,15 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use tokio::time::{Instant, sleep};
 use varve_state::database::Database;
-use varve_vfs::{File, OpenOptions};
+use varve_vfs::{File, IoBudget, OpenOptions};
 
 use crate::config::cgroup;
 use crate::runtime::spawn_blocking;
 
 /// A smaller database is soon loaded by its requests.
 const MIN_BYTES: u64 = 16 << 20;
-
-/// Shutdown waits for one read at most.
-const READ_BYTES: usize = 1 << 20;
 
 /// Whether to load a database of this size. If it does not fit in half the memory, it would evict more useful pages.
 pub(super) fn is_worthwhile(bytes: u64) -> bool {
@@ -50,16 +48,42 @@ async fn load(database: Database) -> io::Result<u64> {
             };
         let mut offset = 0;
         loop {
-            let file = Arc::clone(&file);
-            let read = spawn_blocking(move || file.read_at(&mut vec![0; READ_BYTES], offset));
+            let (file, began) = (Arc::clone(&file), Instant::now());
+            let read =
+                spawn_blocking(move || load_step(&*file, offset));
             match read.await?? {
                 0 => break,
-                len => offset += len as u64,
+                len => offset += len,
+            }
+            let pause = IoBudget::shared().pause_after(began.elapsed());
+            if !pause.is_zero() {
+                sleep(pause).await;
             }
         }
         total += offset;
     }
     Ok(total)
+}
+
+/// Returns the bytes that it has loaded. A plain read would start the kernel's read-ahead, which puts many MiB into the
+/// disk's queue at once.
+fn load_step(file: &dyn File, offset: u64) -> io::Result<u64> {
+    let end = file.len()?.min(offset + IoBudget::STEP_BYTES as u64);
+    if end <= offset {
+        return Ok(0);
+    }
+    #[cfg(target_os = "linux")]
+    if let Some(real) = file.as_real() {
+        // Linux may ignore the rest of a longer request.
+        const ADVICE_BYTES: usize = 128 << 10;
+        for start in (offset..end).step_by(ADVICE_BYTES) {
+            let len = std::num::NonZeroU64::new(ADVICE_BYTES as u64);
+            rustix::fs::fadvise(real, start, len, rustix::fs::Advice::WillNeed)?;
+        }
+    }
+    // This waits for the step.
+    file.read_at(&mut [0], end - 1)?;
+    Ok(end - offset)
 }
 
 fn files(database: &Database) -> io::Result<Vec<PathBuf>> {

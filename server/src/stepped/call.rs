@@ -91,11 +91,17 @@ pub type Call = Pin<Box<dyn Future<Output = Reply> + Send>>;
 /// The responses of a streaming call. Dropping it cancels the call.
 #[derive(Debug)]
 pub struct Responses {
+    requests: mpsc::UnboundedSender<Bytes>,
     messages: mpsc::Receiver<EncodedMessage>,
     outcome: oneshot::Receiver<Result<(), Status>>,
 }
 
 impl Responses {
+    /// Sends another request, unless the call has ended.
+    pub fn send(&self, request: &impl Message) {
+        drop(self.requests.send(request.encode_to_vec().into()));
+    }
+
     /// The next message, or the error that ended the call. Returns `None` if neither has arrived.
     pub fn try_next(&mut self) -> Option<Result<Bytes, Status>> {
         match self.messages.try_recv() {
@@ -181,9 +187,13 @@ impl Member {
         if requires_leader {
             headers.insert("hasleader", http::HeaderValue::from_static("true"));
         }
-        let (handler, messages) = self.connect(user).stream(method, headers, request);
+        let (handler, requests, messages) = self.connect(user).stream(method, headers, request);
         self.spawn(handler.map(|result| drop(ended.send(result))));
-        Responses { messages, outcome }
+        Responses {
+            requests,
+            messages,
+            outcome,
+        }
     }
 }
 
@@ -223,14 +233,19 @@ impl Connection {
         request: &impl Message,
     ) -> (
         BoxFuture<'static, Result<(), Status>>,
+        mpsc::UnboundedSender<Bytes>,
         mpsc::Receiver<EncodedMessage>,
     ) {
         let context = self.context(method, headers);
         let (sink, responses) = ResponseSink::new(Arc::clone(&context.account));
-        let requests = stream::iter([Ok(request.encode_to_vec().into())]).chain(stream::pending());
+        let (sender, mut later) = mpsc::unbounded_channel();
+        let later = stream::poll_fn(move |cx| later.poll_recv(cx));
+        let requests = stream::iter([request.encode_to_vec().into()])
+            .chain(later)
+            .map(Ok);
         let handler =
             Arc::clone(&self.api).streaming(context, RequestStream::other(requests), sink);
-        (handler.boxed(), responses)
+        (handler.boxed(), sender, responses)
     }
 
     async fn serve(&self, request: Request) -> Reply {
@@ -335,7 +350,7 @@ impl Connection {
     }
 
     async fn renew(&self, id: i64) -> Reply {
-        let (handler, mut responses) = self.stream(
+        let (handler, _requests, mut responses) = self.stream(
             Method::LeaseKeepAlive,
             HeaderMap::new(),
             &LeaseKeepAliveRequest { id },

@@ -122,6 +122,8 @@ pub(super) fn config(settings: &Settings) -> Result<Config, StartError> {
         strict_reconfig_check: false,
         // Only a simulation delivers messages to a process that is starting.
         is_temporary: true,
+        // A simulation lasts minutes.
+        scrub_interval: Duration::from_secs(30),
         ..defaults()?.clone()
     };
     config.depends_on_compat.compat = false;

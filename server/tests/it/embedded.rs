@@ -1,4 +1,5 @@
 //! Members that run inside the test process.
+mod blocked_reads;
 mod custom_engine;
 mod descriptors;
 mod from_db;

@@ -213,6 +213,14 @@ impl Ledger {
         Ok(())
     }
 
+    /// Whether this is a normal entry that a member has applied before.
+    pub(super) fn has_request(&self, entry: &Entry) -> bool {
+        let known = self.records.get(&entry.index).and_then(|known| known.entry);
+        entry.r#type() == EntryType::EntryNormal
+            && !self.precedes_fork(entry.index)
+            && known == Some((entry.term, checksum_of(entry)))
+    }
+
     fn compare_configuration(&mut self, id: u64, index: u64, store: &Store) -> Checked {
         let own = store
             .backend()

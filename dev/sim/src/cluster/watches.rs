@@ -1,7 +1,9 @@
 //! Clients that watch: each goes on behind what it has seen, at whichever member serves it.
 
 use varve_proto::etcdserverpb::watch_request::RequestUnion;
-use varve_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
+use varve_proto::etcdserverpb::{
+    WatchCreateRequest, WatchProgressRequest, WatchRequest, WatchResponse,
+};
 use varve_proto::mvccpb::{Event as StoredEvent, event::EventType};
 use varve_proto::prost::Message as _;
 use varve_server::rpc::Method;
@@ -64,7 +66,7 @@ impl Session {
         member: &Member,
         requires_leader: bool,
     ) -> Result<Option<usize>, Violation> {
-        let (mut bytes, mut count) = (0, 0);
+        let (mut bytes, mut count, mut has_events) = (0, 0, false);
         while bytes < TAKEN_BYTES {
             let message = match self.stream.as_mut().map(Responses::try_next) {
                 None => {
@@ -88,9 +90,16 @@ impl Session {
             } else if response.created {
                 self.created(revision);
             } else if let Some(watch) = &mut self.current {
+                has_events |= !response.events.is_empty();
                 let notices = response.events.into_iter().map(notice).collect();
                 watch.batches.push(Batch { revision, notices });
             }
+        }
+        // Only after events, so that an idle watch stays silent.
+        if let Some(stream) = self.stream.as_ref().filter(|_| has_events) {
+            stream.send(&WatchRequest {
+                request_union: Some(RequestUnion::ProgressRequest(WatchProgressRequest {})),
+            });
         }
         Ok(Some(count))
     }

@@ -36,12 +36,20 @@ impl StateMachine for Witness {
         if entries.is_empty() {
             return self.inner.apply(entries, raft);
         }
-        for entry in entries {
+        let mut rest = entries;
+        while let [first, ..] = rest {
+            // The ledger observes each entry on the first member that applies it. The others apply whole batches.
+            let known = rest
+                .iter()
+                .take_while(|entry| self.ledger.lock().has_request(entry));
+            let batch;
+            (batch, rest) = rest.split_at(known.count().max(1));
+            let entry = &batch[batch.len() - 1];
             let is_new = entry.index > self.inner.durable_index();
             if !std::mem::replace(&mut self.v2_is_known, true) {
-                self.compare_v2(entry.index - 1);
+                self.compare_v2(first.index - 1);
             }
-            self.inner.apply(std::slice::from_ref(entry), raft)?;
+            self.inner.apply(batch, raft)?;
             let applied = self.ledger.lock().applied(&self.observed(), entry, is_new);
             self.object(applied);
             self.compare_v2(entry.index);

@@ -1,14 +1,13 @@
 //! Normal entries: decode the request, run it, answer whoever waits.
 
 use bytes::Bytes;
-use tokio::time::Instant;
 use varve_mvcc::WriteTxn;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::Entry;
 use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::Fatal;
 
-use super::access::{self, Access};
+use super::access::Access;
 use super::compat;
 use super::entry::{self, Asked, NotCarriedOut, Request};
 use super::error::ApplyError;
@@ -16,8 +15,7 @@ use super::mistyped::Mistyped;
 use super::outcome::Applied;
 use super::quota;
 use super::state::Applier;
-use super::txn::{self, FlatTxn, Op};
-use super::waiters::ApplyTrace;
+use super::txn::{self, FlatTxn, HasClient, Op};
 use crate::auth::{Identity, RecordKey};
 use crate::compat_version::CompatVersion;
 
@@ -96,46 +94,18 @@ impl Applier {
         }
         // After a rollback, etcd and Varve 0.2 would stop when they replay it.
         self.snapshot_wanted |= adds_unstorable_name(&request);
-        let start = Instant::now();
-        let op = name(&request);
-        let mut write = self.parts.store.write();
-        let before = write.revision();
-        let mut exceeded = false;
-        let outcome = match self.execute(&mut write, entry, &access::identity(header), request)? {
-            Ok(applied) => Ok(applied),
-            Err(ApplyError::Refused(refused)) => {
-                let alarmed = self.parts.alarms.is_active(AlarmType::Nospace);
-                exceeded = refused == RpcError::NoSpace && !alarmed;
-                Err(refused.into())
-            }
-            Err(ApplyError::Broken(error)) => return Err(error),
-        };
-        let revision = Some(after(&write)).filter(|revision| *revision != before);
-        self.end_write(write, entry);
-        let took = start.elapsed();
-        self.parts.observer.applied(op, outcome.is_ok(), took);
-        let trace = Some(ApplyTrace {
-            queued: self.batches.ran(start, took),
-            began: start,
-            took,
-            revision,
-        });
-        if exceeded {
-            self.parts.waiters.complete_after_alarm(id, outcome, trace);
-        } else {
-            self.parts.waiters.complete_traced(id, outcome, trace);
-        }
-        Ok(())
+        self.apply_alone(entry, Asked { header, request })
     }
 
     /// Runs a request in an open write. The outer error is fatal: the log holds something that this
     /// version cannot carry out, and going on would make this member differ from the others.
-    fn execute(
+    pub(super) fn execute(
         &self,
         write: &mut WriteTxn<'_>,
         entry: &Entry,
         who: &Identity,
         request: Request,
+        has_client: HasClient<'_>,
     ) -> Result<Result<Applied, ApplyError>, Fatal> {
         let alarms = &self.parts.alarms;
         let mut access = Access::new(&self.parts.auth, self.parts.store.lessor(), who);
@@ -151,13 +121,14 @@ impl Applier {
             Request::Put(put) => match access.put(&put) {
                 Ok(()) => {
                     let fits = self.fits(quota::put_cost(&put));
-                    self.put(write, put).and_then(|a| within(fits, a))
+                    self.put(write, put, has_client)
+                        .and_then(|a| within(fits, a))
                 }
                 Err(refused) => Err(refused.into()),
             },
-            Request::Txn(txn) => self.txn(write, &txn, no_space, &access),
+            Request::Txn(txn) => self.txn(write, &txn, no_space, &access, has_client),
             Request::Other(request) => {
-                return self.execute_other(write, entry, who, &access, *request);
+                return self.execute_other(write, entry, who, &access, *request, has_client);
             }
         })
     }
@@ -170,11 +141,12 @@ impl Applier {
         who: &Identity,
         access: &Access<'_>,
         request: InternalRaftRequest,
+        has_client: HasClient<'_>,
     ) -> Result<Result<Applied, ApplyError>, Fatal> {
         let alarms = &self.parts.alarms;
         let outcome = if let Some(delete) = request.delete_range {
             match access.delete_range(&delete) {
-                Ok(()) => Self::delete_range(write, &delete),
+                Ok(()) => Self::delete_range(write, &delete, has_client),
                 Err(refused) => Err(refused.into()),
             }
         } else if request.range.is_some() || request.downgrade_version_test.is_some() {
@@ -236,9 +208,10 @@ impl Applier {
         &self,
         write: &mut WriteTxn<'_>,
         put: varve_proto::etcdserverpb::PutRequest,
+        has_client: HasClient<'_>,
     ) -> Result<Applied, ApplyError> {
         txn::check_put(write, &put, self.parts.store.lessor())?;
-        let prev_kv = txn::put(write, put)?;
+        let prev_kv = txn::put(write, put, has_client)?;
         Ok(Applied::Put {
             revision: after(write),
             prev_kv,
@@ -248,8 +221,9 @@ impl Applier {
     fn delete_range(
         write: &mut WriteTxn<'_>,
         delete: &varve_proto::etcdserverpb::DeleteRangeRequest,
+        has_client: HasClient<'_>,
     ) -> Result<Applied, ApplyError> {
-        let (deleted, prev_kvs) = txn::delete_range(write, delete)?;
+        let (deleted, prev_kvs) = txn::delete_range(write, delete, has_client)?;
         Ok(Applied::DeleteRange {
             revision: after(write),
             deleted,
@@ -263,6 +237,7 @@ impl Applier {
         request: &FlatTxn,
         no_space: bool,
         access: &Access<'_>,
+        has_client: HasClient<'_>,
     ) -> Result<Applied, ApplyError> {
         let cost = quota::txn_cost(request);
         // No release of etcd 3.4 counts nested puts.
@@ -275,7 +250,7 @@ impl Applier {
         }
         access.txn(request)?;
         let fits = cost == 0 || self.fits(cost);
-        let applied = txn::apply_txn(write, self.parts.store.lessor(), request)?;
+        let applied = txn::apply_txn(write, self.parts.store.lessor(), request, has_client)?;
         within(fits, Applied::Txn(applied))
     }
 
@@ -316,7 +291,7 @@ fn within(fits: bool, applied: Applied) -> Result<Applied, ApplyError> {
 }
 
 /// The store's revision once this write ends.
-fn after(write: &WriteTxn<'_>) -> i64 {
+pub(super) fn after(write: &WriteTxn<'_>) -> i64 {
     write.revision() + i64::from(write.changes() > 0)
 }
 
@@ -346,7 +321,7 @@ fn is_barred_by_corruption(request: &Request) -> bool {
 }
 
 /// Label of the apply histogram, as etcd names operations.
-fn name(request: &Request) -> &'static str {
+pub(super) fn name(request: &Request) -> &'static str {
     let request = match request {
         Request::Put(_) => return "Put",
         Request::Txn(txn) if txn.operations().all(|op| matches!(op, Op::Range(_))) => {

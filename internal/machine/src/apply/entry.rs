@@ -158,7 +158,7 @@ pub(super) fn v3_with(data: &Bytes, mistyped: Mistyped) -> Result<Asked, Unreada
 
 /// Decodes a put or a transaction in the layout that every member writes: the request, then its header. This avoids
 /// building an `InternalRaftRequest`.
-fn as_usual(data: &Bytes) -> Option<Asked> {
+pub(super) fn as_usual(data: &Bytes) -> Option<Asked> {
     let mut fields = Fields::new(data);
     let request = fields.next()?.ok()?;
     let header = fields.next()?.ok()?;

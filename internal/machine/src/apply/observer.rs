@@ -13,6 +13,12 @@ pub trait ApplyObserver: Send + Sync {
     #[doc(hidden)]
     fn reached(&self, _index: u64) {}
 
+    /// Whether [`reached`](Self::reached) must be called for each of the next entries, instead of once per group.
+    #[doc(hidden)]
+    fn wants_each_entry(&self) -> bool {
+        false
+    }
+
     /// The installation of a received snapshot has started or ended.
     fn restoring(&self, _in_progress: bool) {}
 

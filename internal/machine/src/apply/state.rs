@@ -16,8 +16,10 @@ use super::alarm::Alarms;
 use super::batches::Batches;
 use super::compat;
 use super::conf_change::Verdicts;
+use super::entry::{Request, as_usual};
 use super::files::DatabaseFiles;
 use super::observer::ApplyObserver;
+use super::prefetch;
 use super::reconcile::Membership;
 use super::request::is_put;
 use super::stored_cluster::{self, ClusterView};
@@ -89,7 +91,7 @@ pub struct Applier {
     pub(super) index_apart: Cell<Option<(u64, u64)>>,
     pub(super) batches: Batches,
     pub(super) reinterpreted: Reinterpreted,
-    trail: Trail,
+    pub(super) trail: Trail,
 }
 
 /// What the replay has found about entries that Varve 0.2 decided differently.
@@ -194,21 +196,21 @@ impl Applier {
     }
 
     /// Ends the write of an entry's effect, with its index in the same batch.
-    pub(super) fn end_write(&self, mut write: WriteTxn<'_>, entry: &Entry) {
+    pub(super) fn end_entry(&self, write: &mut WriteTxn<'_>, entry: &Entry) {
         if self.parts.seeded.puts_index_apart() {
             self.index_apart.set(Some((entry.index, entry.term)));
         } else {
             #[cfg(feature = "failpoints")]
             fail::fail_point!("commitBeforePreCommitHook");
-            self.set_applied(&mut write, entry);
+            write.end_entry(entry.index, entry.term);
+            self.trail.stamp(write);
             #[cfg(feature = "failpoints")]
             fail::fail_point!("commitAfterPreCommitHook");
         }
-        write.end();
     }
 
     /// The second half of a seeded bug.
-    fn catch_up_index(&self) {
+    pub(super) fn catch_up_index(&self) {
         if let Some((index, term)) = self.index_apart.take() {
             let mut txn = self.parts.store.write();
             txn.set_applied(index, term);
@@ -238,7 +240,13 @@ impl StateMachine for Applier {
             self.correct_learners(first.index, raft)?;
         }
         self.batches.begin();
-        for entry in entries {
+        let mut rest = entries;
+        while let [entry, ..] = rest {
+            let count = self.apply_writes(rest)?;
+            rest = &rest[count.max(1)..];
+            if count > 0 {
+                continue;
+            }
             self.catch_up_index();
             self.trail.reach(entry);
             self.entry(entry, raft)?;
@@ -254,9 +262,17 @@ impl StateMachine for Applier {
     }
 
     fn is_quick(&self, entries: &[Entry]) -> bool {
-        let is_put = |entry: &Entry| is_put(entry.data.as_deref().unwrap_or_default());
+        // Reading a previous value can wait for the disk.
+        let is_blind_put = |entry: &Entry| {
+            let asked = entry
+                .data
+                .as_ref()
+                .filter(|data| is_put(data))
+                .and_then(as_usual);
+            matches!(asked.map(|asked| asked.request), Some(Request::Put(put)) if prefetch::of_put(&put).is_none())
+        };
         self.learner_corrections.is_empty()
-            && entries.iter().all(is_put)
+            && entries.iter().all(is_blind_put)
             && self.parts.store.backend().has_room()
     }
 

@@ -8,6 +8,7 @@ mod flat;
 use std::cmp::Ordering;
 
 use bytes::Bytes;
+use smallvec::{SmallVec, smallvec};
 use varve_mvcc::{Comparison, KeyField, Lessor, RangeOptions, RangeResult, ReadView, WriteTxn};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
@@ -17,11 +18,15 @@ use varve_proto::wire::KeyValueView;
 use super::convert::{range_options, single_key};
 use super::error::ApplyError;
 use super::outcome::{OpApplied, TxnApplied};
+use super::prefetch;
 
 pub(crate) use flat::Unreadable;
 #[cfg(test)]
 pub(crate) use flat::tests::nested_puts;
 pub use flat::{FlatTxn, Level, Op};
+
+/// Whether this member responds to the request. If not, it skips the reads that only the response needs, as etcd does.
+pub(crate) type HasClient<'a> = &'a dyn Fn() -> bool;
 
 /// What both a snapshot and a write transaction can read.
 pub trait Reader {
@@ -66,13 +71,13 @@ impl Reader for WriteTxn<'_> {
 struct Path<'a> {
     txn: &'a FlatTxn,
     /// By place in the request; `None` where an outer transaction takes the other branch.
-    succeeded: Vec<Option<bool>>,
+    succeeded: SmallVec<[Option<bool>; 8]>,
 }
 
 /// The operations that run, in order; a nested transaction comes before its own.
 struct Steps<'a> {
     path: &'a Path<'a>,
-    open: Vec<std::slice::Iter<'a, Op>>,
+    open: SmallVec<[std::slice::Iter<'a, Op>; 2]>,
 }
 
 /// Runs a transaction inside a write.
@@ -80,10 +85,18 @@ pub(crate) fn apply_txn(
     txn: &mut WriteTxn<'_>,
     lessor: &Lessor,
     request: &FlatTxn,
+    has_client: HasClient<'_>,
 ) -> Result<TxnApplied, ApplyError> {
+    let mut compares = request.levels().iter().flat_map(|level| &level.compare);
+    if compares.any(|compare| prefetch::of_compare(compare).is_some()) {
+        txn.unblock_readers();
+    }
     let path = Path::choose(txn, request)?;
+    if path.steps().any(|op| prefetch::of_op(op).is_some()) {
+        txn.unblock_readers();
+    }
     check(txn, &path, Some(lessor))?;
-    let responses = run(txn, &path)?;
+    let responses = run(txn, &path, has_client)?;
     Ok(TxnApplied {
         revision: txn.revision() + i64::from(txn.changes() > 0),
         succeeded: path.succeeded(0),
@@ -124,9 +137,9 @@ pub fn chosen(reader: &impl Reader, request: &FlatTxn) -> Result<(Vec<bool>, Vec
 impl<'a> Path<'a> {
     fn choose(reader: &impl Reader, txn: &'a FlatTxn) -> Result<Self, ApplyError> {
         let levels = txn.levels();
-        let mut runs = vec![false; levels.len()];
+        let mut runs: SmallVec<[bool; 8]> = smallvec![false; levels.len()];
         runs[0] = true;
-        let mut succeeded = vec![None; levels.len()];
+        let mut succeeded: SmallVec<_> = smallvec![None; levels.len()];
         // Nested ones stand behind those that hold them, so who runs is known in time.
         for (place, level) in levels.iter().enumerate() {
             if !runs[place] {
@@ -162,7 +175,7 @@ impl<'a> Path<'a> {
     fn steps(&'a self) -> Steps<'a> {
         Steps {
             path: self,
-            open: vec![self.branch(0).iter()],
+            open: smallvec![self.branch(0).iter()],
         }
     }
 }
@@ -315,20 +328,26 @@ pub fn check_put(
     Ok(())
 }
 
-fn run(txn: &mut WriteTxn<'_>, path: &Path<'_>) -> Result<Vec<OpApplied>, ApplyError> {
+fn run(
+    txn: &mut WriteTxn<'_>,
+    path: &Path<'_>,
+    has_client: HasClient<'_>,
+) -> Result<Vec<OpApplied>, ApplyError> {
     let mut responses = Vec::with_capacity(path.branch(0).len());
     for op in path.steps() {
         responses.push(match op {
+            // It was checked, so it cannot be rejected on the member that runs it.
+            Op::Range(_) if !has_client() => continue,
             Op::Range(range) => OpApplied::Range(txn.range(&range_options(range))?),
             Op::Put(request) => {
-                let prev_kv = put(txn, request.clone())?;
+                let prev_kv = put(txn, request.clone(), has_client)?;
                 OpApplied::Put {
                     revision: txn.revision() + 1,
                     prev_kv,
                 }
             }
             Op::DeleteRange(request) => {
-                let (deleted, prev_kvs) = delete_range(txn, request)?;
+                let (deleted, prev_kvs) = delete_range(txn, request, has_client)?;
                 let revision = txn.revision() + i64::from(txn.changes() > 0);
                 OpApplied::DeleteRange {
                     revision,
@@ -354,9 +373,11 @@ fn run(txn: &mut WriteTxn<'_>, path: &Path<'_>) -> Result<Vec<OpApplied>, ApplyE
 pub(crate) fn put(
     txn: &mut WriteTxn<'_>,
     request: PutRequest,
+    has_client: HasClient<'_>,
 ) -> Result<Option<Bytes>, ApplyError> {
     let mut previous = None;
-    if request.prev_kv || request.ignore_value || request.ignore_lease {
+    if (request.prev_kv && has_client()) || request.ignore_value || request.ignore_lease {
+        txn.unblock_readers();
         previous = txn.range(&single_key(&request.key))?.kvs.pop();
     }
     let (mut value, mut lease) = (request.value, request.lease);
@@ -378,9 +399,11 @@ pub(crate) fn put(
 pub(crate) fn delete_range(
     txn: &mut WriteTxn<'_>,
     request: &DeleteRangeRequest,
+    has_client: HasClient<'_>,
 ) -> Result<(i64, Vec<Bytes>), ApplyError> {
     let mut previous = Vec::new();
-    if request.prev_kv {
+    if request.prev_kv && has_client() {
+        txn.unblock_readers();
         let options = RangeOptions {
             key: request.key.clone(),
             end: request.range_end.clone(),

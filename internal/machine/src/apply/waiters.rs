@@ -172,6 +172,11 @@ impl Waiters {
         };
     }
 
+    /// Whether the outcome of `id` has a receiver, even if its client has left.
+    pub(super) fn contains(&self, id: u64) -> bool {
+        self.shard(id).lock().contains_key(&id)
+    }
+
     /// Whether somebody still waits for `id`.
     pub fn is_awaited(&self, id: u64) -> bool {
         let shard = self.shard(id).lock();

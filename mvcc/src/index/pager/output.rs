@@ -87,10 +87,11 @@ impl<'a> Output<'a> {
         }
         self.file.write_all_at(&self.buffer, self.offset)?;
         self.buffer.clear();
-        self.unsynced += len;
+        // The disk writes whole pages, however small the extent.
+        self.unsynced += len.next_multiple_of(4096);
         if self.unsynced >= self.courtesy.sync_bytes {
             self.unsynced = 0;
-            self.file.sync_data()?;
+            self.file.sync_step()?;
         }
         Ok(())
     }

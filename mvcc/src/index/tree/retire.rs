@@ -11,7 +11,7 @@ impl<V: Value> Tree<V> {
     pub(in crate::index) fn retire(
         &mut self,
         bounds: Bounds<'_>,
-        retire: &mut dyn FnMut(KeyParts<'_>, &V) -> V,
+        retire: &mut dyn FnMut(KeyParts<'_>, &V, u32) -> V,
     ) -> Loaded<()> {
         // Also rejects an inverted range, and avoids copying shared nodes when there is nothing to do.
         if self.live(bounds, 1)?.count == 0 {
@@ -28,7 +28,7 @@ impl<V: Value> Child<V> {
         pin: &Pin,
         start: Option<&[u8]>,
         end: Option<&[u8]>,
-        retire: &mut dyn FnMut(KeyParts<'_>, &V) -> V,
+        retire: &mut dyn FnMut(KeyParts<'_>, &V, u32) -> V,
     ) -> Loaded<()> {
         self.load(pin)?;
         let mut retired = Ok(());
@@ -37,7 +37,7 @@ impl<V: Value> Child<V> {
                 let (first, after) = leaf.range(start, end);
                 for i in first..after {
                     if leaf.weights[i].get() != 0 {
-                        let value = retire(leaf.key(i), &leaf.values[i]);
+                        let value = retire(leaf.key(i), &leaf.values[i], leaf.weights[i].get());
                         leaf.replace(i, value, 0);
                     }
                 }

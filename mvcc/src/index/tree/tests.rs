@@ -243,7 +243,7 @@ proptest! {
                 }
                 Step::Retire(start, end, value) => {
                     let mut live = expected(&model, &start, Some(&end)).into_iter().filter(|e| e.2 > 0);
-                    tree.retire(Bounds { start: &start, end: Some(&end) }, &mut |key, old| {
+                    tree.retire(Bounds { start: &start, end: Some(&end) }, &mut |key, old, _| {
                         let next = live.next().unwrap();
                         assert_eq!((key.to_vec(), *old), (next.0.clone(), next.1));
                         model.insert(next.0, (value, 0));

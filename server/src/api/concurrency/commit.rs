@@ -49,10 +49,11 @@ pub(super) async fn if_unchanged(
     let request = FlatTxn::from(&request);
     core.check_quota(quota::txn_cost(&request)).await?;
     let request = ValidTxn::new(request, core.config().max_txn_ops)?;
-    let reserved = core
+    let covered = core
         .admission()
         .prefixes
-        .reserve(core.store(), &prefix_quota::puts(&request));
+        .covered(prefix_quota::puts(&request));
+    let reserved = core.reserve_prefixes(covered).await;
     if reserved.is_err() {
         // A user who may not write there learns nothing about the prefix.
         core.access(who).txn(&request)?;

@@ -1,10 +1,11 @@
 //! A caller's key under a name, from its creation until it is the oldest.
 
+use std::cmp::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use varve_mvcc::{RangeOptions, SortOrder, SortTarget, prefix_end};
+use varve_mvcc::{Comparison, KeyField, RangeOptions, SortOrder, SortTarget, prefix_end};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
@@ -247,8 +248,12 @@ impl Contender {
         self.core.linearizable_read().await?;
         self.still_permitted(who)?;
         let view = self.core.store().read();
-        let pair = view.get(&self.place.key)?;
-        let owns = pair.is_some_and(|pair| pair.create_revision == self.place.created);
+        let is_own = Comparison::new(
+            KeyField::CreateRevision,
+            Ordering::is_eq,
+            self.place.created,
+        );
+        let owns = view.compare(&self.place.key, b"", &is_own);
         Ok(owns.then(|| view.revision()))
     }
 

@@ -59,7 +59,7 @@ async fn validate(core: &Core, version: &str) -> Result<Minor, Status> {
     if minor(&agreed).and_then(one_below) != Some(target) {
         return Err(RpcError::InvalidDowngradeTargetVersion.into());
     }
-    if core.downgrade()?.target().is_some() {
+    if core.downgrade().await?.target().is_some() {
         return Err(RpcError::DowngradeInProcess.into());
     }
     Ok(target)
@@ -67,7 +67,7 @@ async fn validate(core: &Core, version: &str) -> Result<Minor, Status> {
 
 async fn cancel(core: &Core) -> Result<(), Status> {
     core.linearizable_read().await?;
-    if core.downgrade()?.target().is_none() {
+    if core.downgrade().await?.target().is_none() {
         return Err(RpcError::NoInflightDowngrade.into());
     }
     set(core, false, String::new()).await

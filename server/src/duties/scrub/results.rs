@@ -80,6 +80,12 @@ impl<'a> Results<'a> {
         }
     }
 
+    /// Whether the last published results have a match with each voter.
+    pub(super) fn all_match(&self) -> bool {
+        let faults = self.core.metrics().faults();
+        faults.uncompared_peers.get() == 0 && faults.hash_mismatch.get() == 0
+    }
+
     /// Forgets removed members, and updates the gauges that cover all voters.
     pub(super) fn publish(&self) {
         let faults = self.core.metrics().faults();

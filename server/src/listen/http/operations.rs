@@ -120,9 +120,7 @@ impl<P: Probe> Operations<P> {
                 let health = health::health(&*self.probe, &self.metrics, query, self.compat);
                 get(method, health).await
             }
-            "/version" if listener == Listener::Client => {
-                get(method, async { self.version() }).await
-            }
+            "/version" if listener == Listener::Client => get(method, self.version()).await,
             "/debug/vars" if listener == Listener::Client => {
                 get(method, vars::vars(&*self.probe)).await
             }
@@ -168,7 +166,7 @@ impl<P: Probe> Operations<P> {
         }
     }
 
-    fn version(&self) -> Response<Bytes> {
+    async fn version(&self) -> Response<Bytes> {
         let cluster = self
             .probe
             .cluster_version()
@@ -181,6 +179,7 @@ impl<P: Probe> Operations<P> {
             let storage = self
                 .probe
                 .storage_version()
+                .await
                 .unwrap_or_else(|| "unknown".to_owned());
             versions["storage"] = storage.into();
         }

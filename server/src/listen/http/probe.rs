@@ -14,7 +14,7 @@ pub(crate) trait Probe: Send + Sync + 'static {
     /// The cluster version in full, once decided.
     fn cluster_version(&self) -> Option<String>;
     /// The storage version in full, where the backend records one.
-    fn storage_version(&self) -> Option<String>;
+    fn storage_version(&self) -> impl Future<Output = Option<String>> + Send;
     /// How far the members are; none while the member stops.
     fn progress(&self) -> impl Future<Output = Option<ClusterProgress>> + Send;
     /// Whether users have to say who they are.

@@ -27,7 +27,7 @@ impl PeerHttp {
         self.of_this_cluster(json(StatusCode::OK, format!("{}\n", to_json(&members))))
     }
 
-    pub(super) fn version(&self, method: &Method) -> Response<HttpBody> {
+    pub(super) async fn version(&self, method: &Method) -> Response<HttpBody> {
         if *method != Method::GET {
             return wrong_method("GET");
         }
@@ -44,6 +44,7 @@ impl PeerHttp {
             let storage = self
                 .core
                 .schema_version()
+                .await
                 .unwrap_or_else(|| "unknown".to_owned());
             version["storage"] = storage.into();
         }
@@ -197,7 +198,7 @@ impl PeerHttp {
             return wrong_method("GET");
         }
         let response = match self.core.linearizable_read().await {
-            Ok(()) => match self.core.downgrade() {
+            Ok(()) => match self.core.downgrade().await {
                 Ok(downgrade) => {
                     let enabled = downgrade.target().is_some();
                     answer(StatusCode::OK, "text/plain", enabled.to_string())

@@ -33,15 +33,8 @@ impl Work {
     }
 
     /// Applies the prefix quotas.
-    pub(crate) fn reserve<'a>(
-        &mut self,
-        puts: &(impl Iterator<Item = &'a PutRequest> + Clone),
-    ) -> Result<(), Status> {
-        let reservations = self
-            .core
-            .admission()
-            .prefixes
-            .reserve(self.core.store(), puts);
+    pub(crate) async fn reserve(&mut self, covered: Vec<PutRequest>) -> Result<(), Status> {
+        let reservations = self.core.reserve_prefixes(covered).await;
         self.reservations = reservations.inspect_err(|_| self.reject(Limit::PrefixQuota))?;
         Ok(())
     }
@@ -108,6 +101,16 @@ impl Work {
             demand.cost(),
         )
         .await
+    }
+
+    /// Waits until a read may use the disk. As with etcd, a slow disk fails it only if its client gives up.
+    pub(crate) async fn admit_disk_read(&self) -> Result<Permit, Status> {
+        let rows = self.demand.read_keys.max(1);
+        let in_flight = rows.min(varve_backend::cached::QUEUE_DEPTH as u64);
+        let mut rest = self.continuation();
+        rest.request_bytes = self.request_bytes;
+        rest.pass(|core| &core.admission().disk_reads, in_flight, rows)
+            .await
     }
 
     /// Waits until a large response, or a part of one, may be built.

@@ -31,7 +31,7 @@ impl Probe for Fake {
     fn cluster_version(&self) -> Option<String> {
         Some("3.5.0".to_owned())
     }
-    fn storage_version(&self) -> Option<String> {
+    async fn storage_version(&self) -> Option<String> {
         None
     }
     async fn progress(&self) -> Option<ClusterProgress> {
