@@ -6,8 +6,6 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 
-use crate::shared::process::field;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Version {
     V1,
@@ -132,7 +130,7 @@ impl Limit {
             Version::V2 => ("memory.max", "memory.swap.max"),
         };
         write(&child.0, limit, &bytes.to_string())?;
-        if field("/proc/meminfo", "SwapTotal:").is_some_and(|kib| kib > 0) {
+        if is_positive(Path::new("/proc/meminfo"), "SwapTotal:") {
             write(&child.0, swap, "0")?;
         }
         Ok(Self {
@@ -151,13 +149,21 @@ impl Limit {
             Version::V1 => "memory.oom_control",
             Version::V2 => "memory.events",
         };
-        field(self.dir().join(events), "oom_kill ").is_some_and(|kills| kills > 0)
+        is_positive(&self.dir().join(events), "oom_kill ")
     }
 }
 
 /// Moves this process into the cgroup at `dir`.
 pub(crate) fn join(dir: &Path) -> Result<()> {
     write(dir, "cgroup.procs", &std::process::id().to_string())
+}
+
+/// Whether the file has a line with `name` and a number above zero.
+fn is_positive(path: &Path, name: &str) -> bool {
+    let text = read(path).unwrap_or_default();
+    text.lines()
+        .filter_map(|line| line.strip_prefix(name))
+        .any(|value| !value.trim().starts_with('0'))
 }
 
 fn read(path: &Path) -> Result<String> {

@@ -79,7 +79,8 @@ func (s *store) gets() shape {
 	}
 }
 
-// guarded updates keys as Kubernetes does, while three API servers watch them.
+// guarded updates keys as Kubernetes does, while three API servers watch them. One update in 64 follows a get, because
+// readers make a server publish its index.
 func (s *store) guarded(name, subject string, callers, count int) shape {
 	const watchers = 3
 	var drawn []*entry
@@ -89,6 +90,11 @@ func (s *store) guarded(name, subject string, callers, count int) shape {
 	var first int64
 	update := func(ctx context.Context, n int) error {
 		e := drawn[n]
+		if n%64 == 63 {
+			if _, err := s.client.Get(ctx, e.key()); err != nil {
+				return err
+			}
+		}
 		unchanged := clientv3.Compare(clientv3.ModRevision(e.key()), "=", e.mod)
 		response, err := s.client.Txn(ctx).If(unchanged).Then(e.updated().put()).Else(clientv3.OpGet(e.key())).Commit()
 		if err != nil {
@@ -107,7 +113,7 @@ func (s *store) guarded(name, subject string, callers, count int) shape {
 		return errors.Join(before.check(event.PrevKv), after.check(event.Kv))
 	}
 	return shape{
-		name: name, title: fmt.Sprintf("%d guarded updates by %s, with three `prev_kv` watchers", count, subject),
+		name: name, title: fmt.Sprintf("%d guarded updates by %s, with readers and three `prev_kv` watchers", count, subject),
 		writes: true, requests: count,
 		prepare: func(ctx context.Context) error {
 			drawn, byKey, revisions, watches = s.draw(count), map[string]*entry{}, make([]int64, count), nil

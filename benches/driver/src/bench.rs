@@ -14,6 +14,7 @@ mod outages;
 mod restore;
 mod shapes;
 mod sites;
+mod slow_disk;
 mod small_device;
 mod soak;
 mod start;
@@ -32,6 +33,7 @@ pub(crate) const ALL: &[(&str, &str, Benchmark)] = &[
     ("sites", sites::HELP, sites::run),
     ("learners", learners::HELP, learners::run),
     ("catch-up", catch_up::HELP, catch_up::run),
+    ("slow-disk", slow_disk::HELP, slow_disk::run),
     ("small-device", small_device::HELP, small_device::run),
     ("soak", soak::HELP, soak::run),
     ("shapes", shapes::HELP, shapes::run),

@@ -69,6 +69,10 @@ impl Member {
         Ok(())
     }
 
+    pub(crate) fn kill(&mut self) {
+        self.process = None;
+    }
+
     pub(crate) fn process(&mut self) -> &mut Process {
         self.process.as_mut().expect("the member was started")
     }

@@ -8,7 +8,10 @@
 mod api;
 mod args;
 mod bench;
+#[path = "../../db/cgroup.rs"]
+mod cgroup;
 mod cluster;
+mod disk;
 mod network;
 mod programs;
 mod shape_client;
