@@ -83,6 +83,7 @@ pub(crate) enum Case {
     SoleRollback,
     /// Precedes the cases that lead to it, because a finding gets the first case that explains it.
     LostQuorum,
+    UnconfirmedBootstrap,
     TornLog,
     TornDatabase,
     SharedIdentity,
@@ -119,7 +120,7 @@ impl Case {
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
             }
-            Self::LostQuorum | Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
+            Self::LostQuorum | Self::UnconfirmedBootstrap | Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
                 symptom == Unavailable
             }
             Self::Forgery => symptom == ForgedValue,
@@ -131,7 +132,7 @@ impl Case {
     pub(crate) fn applies_to_etcd(self) -> bool {
         !matches!(
             self,
-            Self::TornLog | Self::TornDatabase | Self::SoleRollback | Self::LostQuorum
+            Self::TornLog | Self::TornDatabase | Self::SoleRollback | Self::LostQuorum | Self::UnconfirmedBootstrap
         )
     }
 }

@@ -49,8 +49,7 @@ async fn load(database: Database) -> io::Result<u64> {
         let mut offset = 0;
         loop {
             let (file, began) = (Arc::clone(&file), Instant::now());
-            let read =
-                spawn_blocking(move || load_step(&*file, offset));
+            let read = spawn_blocking(move || load_step(&*file, offset));
             match read.await?? {
                 0 => break,
                 len => offset += len,

@@ -18,7 +18,7 @@ use varve_client::proto::rpc::Method;
 use varve_client::{Client, Config, Watcher};
 use varve_server::Server;
 
-use super::{TIMEOUT, builder, get, put, ready};
+use super::{TIMEOUT, builder, get, ready};
 
 /// Rows that end with this are never cached.
 const COLD: &str = "on the disk";
@@ -94,7 +94,11 @@ impl Fixture {
     fn start() -> Self {
         let disk = Arc::<Disk>::default();
         let shared = Arc::clone(&disk);
-        let engine = move |_: &_| Ok(OnDisk(MemoryEngine::new(), Arc::clone(&shared)));
+        let engine = move |dir: &std::path::Path| {
+            // The server expects an engine to have files.
+            std::fs::write(dir.join("data"), "").unwrap();
+            Ok(OnDisk(MemoryEngine::new(), Arc::clone(&shared)))
+        };
         let server = ready(
             builder()
                 .flag("prefix-quota", "/cold/quota=1MiB")
@@ -114,14 +118,11 @@ impl Fixture {
     )]
     async fn while_blocked(&self, name: &str, blocked: impl Future, other: impl Future) {
         for key in ["/cold/a", "/cold/b", "/cold/quota", "/cold/health"] {
-            put(&self.client, key, COLD).await;
+            self.client.put(key, COLD).await.unwrap();
         }
-        put(&self.client, "hot", "1").await;
+        self.client.put("hot", "1").await.unwrap();
         // This commits them.
-        self.client
-            .call(Method::Hash, &HashRequest {}.encode_to_vec())
-            .await
-            .unwrap();
+        self.client.hash(HashRequest {}).await.unwrap();
         let hang = self.disk.gate.write().unwrap();
         let other = async {
             while self.disk.waiting.load(SeqCst) == 0 {
@@ -147,7 +148,7 @@ impl Fixture {
     async fn serve_others(&self) {
         self.read_others().await;
         let mut watcher = watch(&self.client, "hot", 0).await;
-        put(&self.client, "hot", "2").await;
+        self.client.put("hot", "2").await.unwrap();
         assert_eq!(previous(&mut watcher).await, "1");
         let lease = self
             .client
@@ -297,6 +298,7 @@ async fn a_request_that_waits_for_the_disk_delays_no_other() {
             txn(Some(is_absent), vec![other.clone()], vec![read.clone()]),
         ),
     ] {
+        let method = varve_client::Method::repeatable(method.path());
         let blocked = async { fixture.client.call(method, &message).await.expect(name) };
         Box::pin(fixture.while_blocked(name, blocked, fixture.serve_others())).await;
     }
@@ -313,8 +315,9 @@ async fn a_cold_previous_value_delays_only_its_stream() {
             } else {
                 Some(watch(&own, "/cold/a", 0).await)
             };
+            own.put("/cold/a", "new").await.unwrap();
             let written = own
-                .put(write("/cold/a"))
+                .status(StatusRequest {})
                 .await
                 .unwrap()
                 .header
