@@ -323,11 +323,8 @@ impl BtreeEngine {
             self.commit_for_reopening(writer)
         } else {
             self.resume_checksums(writer)?;
-            let has_space = writer
-                .checksums
-                .as_ref()
-                .is_some_and(ChecksumFile::is_stored);
-            if self.options.sidecars && !has_space {
+            // Even if the checksums have the free pages, the list's time tells a later edit from corruption.
+            if self.options.sidecars {
                 // Without the list, the next open walks the tree.
                 drop(sidecar::put(self, writer));
             }

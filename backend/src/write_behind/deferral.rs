@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use super::owner::OwnedExport;
 use super::{Backend, Frozen, Layer, Published, Shared, View};
-use crate::{Batch, Error, Export, ImageExport, Result};
+use crate::{Batch, Error, Export, ImageExport, Op, Result, Run};
 
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// An attempt costs as much as all deferred writes, so the pause after it is this many times its duration.
@@ -72,12 +72,22 @@ impl Shared {
     /// and keeps each retry from adding a layer that reads must search. Call this under the commit lock.
     pub(super) fn merge_frozen(&self, work: &[Frozen], batch: &Batch) {
         let [_, .., newest] = work else { return };
-        let layer = Arc::new(Layer::default());
+        let (layer, mut packed) = (Arc::new(Layer::default()), 0);
         for bucket in batch.buckets() {
             if batch.creates(bucket) {
                 layer.create_bucket(bucket, 0);
             }
-            for (key, op) in batch.ops(bucket) {
+            // A merge must not enlarge the backlog, so a compaction's deletions stay packed. Single keys take precedence
+            // over a run, and may lie within its range if they are written after it.
+            let mut deleted = Run::default();
+            for (key, _) in batch.ops(bucket).filter(|(_, op)| matches!(op, Op::Delete)) {
+                deleted.push(key, &[]);
+            }
+            for run in deleted.pack(true) {
+                let rows = run.len();
+                packed += rows * usize::from(layer.write_run(bucket, Arc::new(run), 0));
+            }
+            for (key, op) in batch.ops(bucket).filter(|(_, op)| matches!(op, Op::Put(_))) {
                 layer.write(bucket, key.clone(), op.clone(), 0);
             }
         }
@@ -85,7 +95,7 @@ impl Shared {
         let merged = Frozen {
             layer: Arc::clone(&layer),
             ops: batch.len(),
-            packed: 0,
+            packed,
             bytes: batch.bytes(),
             // A guard may have raised it meanwhile.
             tag: queue.frozen[work.len() - 1].tag,

@@ -154,3 +154,38 @@ fn deleted_values_do_not_count_towards_the_limit() {
     assert_eq!(backend.durable_tag(), 99);
     assert!(disk.snapshot().unwrap().get(KEY, b"1").unwrap().is_none());
 }
+
+#[test]
+fn a_retry_keeps_the_deletions_of_a_compaction_packed() {
+    let (disk, backend) = deferred(BackendOptions {
+        batch_limit: 100,
+        batch_bytes: 1 << 20,
+        ..BackendOptions::default()
+    });
+    // As single operations, they would exceed the limit.
+    let mut rows = varve_backend::Run::default();
+    (100_000..140_000).for_each(|row| rows.push(row.to_string().as_bytes(), &[]));
+    rows.push(b"2", &[]);
+    backend.begin().delete_run(KEY, rows);
+    for tag in 11..14 {
+        put(&backend, tag);
+        assert!(backend.force_commit().unwrap_err().is_shortage());
+        assert!(backend.failure().is_none());
+    }
+    disk.is_full.store(false, SeqCst);
+    while backend.durable_tag() < 13 {
+        assert!(backend.failure().is_none());
+        std::thread::yield_now();
+    }
+    let stored = |key: &str| {
+        disk.snapshot()
+            .unwrap()
+            .get(KEY, key.as_bytes())
+            .unwrap()
+            .is_some()
+    };
+    assert_eq!(
+        ["1", "11", "13", "2"].map(stored),
+        [true, true, true, false]
+    );
+}

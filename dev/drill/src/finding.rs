@@ -120,9 +120,11 @@ impl Case {
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
             }
-            Self::LostQuorum | Self::UnconfirmedBootstrap | Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
-                symptom == Unavailable
-            }
+            Self::LostQuorum
+            | Self::UnconfirmedBootstrap
+            | Self::TornDatabase
+            | Self::LostDatabase
+            | Self::NoIntactQuorum => symptom == Unavailable,
             Self::Forgery => symptom == ForgedValue,
             Self::FullDisk => symptom == Symptom::FullDiskOutage,
         }
@@ -132,7 +134,11 @@ impl Case {
     pub(crate) fn applies_to_etcd(self) -> bool {
         !matches!(
             self,
-            Self::TornLog | Self::TornDatabase | Self::SoleRollback | Self::LostQuorum | Self::UnconfirmedBootstrap
+            Self::TornLog
+                | Self::TornDatabase
+                | Self::SoleRollback
+                | Self::LostQuorum
+                | Self::UnconfirmedBootstrap
         )
     }
 }

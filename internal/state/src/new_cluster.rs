@@ -73,6 +73,8 @@ impl MemberPlace {
     fn has_unused_member(&self, fs: &DynFs) -> bool {
         let dir = DataDir::new(&self.data_dir, None);
         match fs.read_dir(&dir.member()).as_deref() {
+            // The restore replaces the directory, which would take the member off its volume.
+            _ if fs.working_dir().is_some() && is_link_or_mount(&dir.member()) => false,
             Ok([]) => fs.exists(&dir.staged()).unwrap_or(false),
             Ok([_]) => fs.exists(&dir.repair_journal()).unwrap_or(false),
             _ => false,
@@ -173,6 +175,8 @@ pub(super) fn create_with<T, E: From<StartError>>(
     let _lock = lock(fs, &place.data_dir)?;
     let member = place.data_dir.join(MEMBER);
     let stage = |dir: &Path| durable::stage_dir(&**fs, dir, DIR_MODE).map_err(unusable(dir));
+    // What an interrupted restore has left may be all that keeps this member from founding a cluster.
+    let is_retry = fs.exists(&place.data_dir.join(STAGED)).unwrap_or(true);
     let staged = if place.has_unused_member(fs) {
         restage(fs, place.data_dir.join(STAGED))?
     } else {
@@ -211,8 +215,23 @@ pub(super) fn create_with<T, E: From<StartError>>(
         for staged in [&staged, &staged_wal] {
             drop(fs.remove_dir_all(staged));
         }
+        if is_retry {
+            drop(fs.create_dir_all(&staged, DIR_MODE));
+        }
     }
     made
+}
+
+fn is_link_or_mount(dir: &Path) -> bool {
+    #[cfg(unix)]
+    let device = |dir: &Path| {
+        dir.metadata()
+            .ok()
+            .map(|found| std::os::unix::fs::MetadataExt::dev(&found))
+    };
+    #[cfg(not(unix))]
+    let device = |_: &Path| 0;
+    dir.is_symlink() || device(dir) != device(&varve_vfs::parent_dir(dir))
 }
 
 /// [`durable::stage_dir`] for a destination that still exists.

@@ -267,9 +267,12 @@ impl World {
     /// Whether empty members with `--auto-rejoin` wait for a voter that has exited because of its damaged files.
     fn awaits_bootstrap(&self, voters: &[Name]) -> bool {
         let members = voters.iter().map(|name| &self.members[name]);
-        let (running, exited): (Vec<_>, Vec<_>) = members.partition(|member| member.running.is_some());
+        let (running, exited): (Vec<_>, Vec<_>) =
+            members.partition(|member| member.running.is_some());
         let is_empty = |member: &&Member| {
-            member.config.auto_rejoin && !member.contents.established && member.disk.files(File::Wal).is_empty()
+            member.config.auto_rejoin
+                && !member.contents.established
+                && member.disk.files(File::Wal).is_empty()
         };
         !running.is_empty()
             && running.iter().all(is_empty)

@@ -243,3 +243,23 @@ fn data_that_arrives_during_a_restore_is_kept() {
     create(&fs, &place, &identity(), Changes::default(), fill).unwrap_err();
     assert_eq!(fs.read(&received).unwrap(), b"data");
 }
+
+#[test]
+fn a_failed_retry_keeps_the_mark_of_an_interrupted_restore() {
+    let (fs, dir) = (disk(), DataDir::new("/data".as_ref(), None));
+    durable::create_dir_all(&*fs.shared(), &dir.staged(), DIR_MODE).unwrap();
+    fs.limit_space(Some(fs.used_bytes() + 20_000));
+    restore(&fs, None).unwrap_err();
+    assert!(fs.shared().exists(&dir.staged()).unwrap());
+}
+
+#[test]
+#[cfg(unix)]
+fn a_linked_member_directory_is_not_replaced() {
+    let [data, volume] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let dir = DataDir::new(data.path(), None);
+    std::os::unix::fs::symlink(volume.path(), dir.member()).unwrap();
+    std::fs::write(dir.repair_journal(), "peers").unwrap();
+    let place = MemberPlace::new(data.path().into(), None);
+    assert!(place.check_is_empty(&varve_vfs::RealFs::shared()).is_err());
+}
