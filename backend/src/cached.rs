@@ -7,6 +7,7 @@
 //! engine, all data counts as cold.
 use std::cell::Cell;
 use std::collections::VecDeque;
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 
@@ -14,8 +15,12 @@ use crate::bucket::Bucket;
 use crate::engine::Snapshot;
 use crate::error::{ErrorKind, Result};
 
-/// The reads that one batch of lookups has in flight. This saturates a cloud volume, and a WAL sync waits behind them all.
-pub const QUEUE_DEPTH: usize = 8;
+/// The reads that all batches of lookups have in flight together, or one each if there are more batches. This saturates a
+/// cloud volume, and a WAL sync waits behind them all.
+const QUEUE_DEPTH: usize = 8;
+
+/// Each batch that is reading from a disk holds a clone.
+static BATCHES: LazyLock<Arc<()>> = LazyLock::new(Arc::default);
 
 /// Why a read would block.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -113,9 +118,11 @@ pub(crate) fn get_many(
     let mut waiting: VecDeque<usize> = (0..keys.len()).collect();
     // Keys that share a page then follow each other, and count as one read.
     waiting.make_contiguous().sort_by_key(|at| keys[*at]);
+    let batches = Arc::clone(&BATCHES);
     loop {
+        let depth = QUEUE_DEPTH.div_ceil(Arc::strong_count(&batches) - 1);
         let (mut next, mut in_flight, mut last_miss) = (0, 0, None);
-        while let Some(&at) = waiting.get(next).filter(|_| in_flight < QUEUE_DEPTH) {
+        while let Some(&at) = waiting.get(next).filter(|_| in_flight < depth) {
             match run(true, || snapshot.get(bucket, keys[at])) {
                 Ok(value) => {
                     values[at] = value?;

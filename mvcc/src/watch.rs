@@ -159,8 +159,15 @@ impl WatchStream {
             return None;
         }
         // A view would keep the engine from reusing pages while the function waits for a thread.
-        let backend = backend.clone();
-        Some(move || event::load_or_fail(&backend.view(), &unloaded))
+        let (core, id) = (Arc::clone(&self.core), self.id);
+        Some(move || {
+            let view = core.backend.view();
+            // A compaction does not keep the rows of a stream that has closed.
+            let is_open = core.hub.registry.lock().has_stream(id);
+            if is_open {
+                event::load_or_fail(&view, &unloaded);
+            }
+        })
     }
 
     /// The second half. It stops before an event whose previous value is not loaded.

@@ -25,8 +25,8 @@ use window::Window;
 /// As many as the memory budget builds at once on the largest host, so that its first-come queue stays short.
 const LARGE_RESPONSES: u64 = 4;
 
-/// The reads that requests keep in the disk's queue. WAL syncs wait behind them.
-const DISK_READS: u64 = 16;
+/// The capacity of the gate for cold reads, each of which occupies a thread. A large one weighs 2, and a small one 1.
+const DISK_READS: u64 = 32;
 
 /// One member's queues and limits.
 #[derive(Debug)]

@@ -140,6 +140,10 @@ impl Registry {
         self.watchers.contains_key(&id)
     }
 
+    pub(super) fn has_stream(&self, id: StreamId) -> bool {
+        self.streams.contains_key(&id)
+    }
+
     pub(super) fn queues(&self) -> Vec<Arc<StreamQueue>> {
         self.streams
             .values()

@@ -155,3 +155,23 @@ fn the_thread_delivers_each_event_once_beside_compactions() {
     });
     assert_eq!(seen, expected);
 }
+
+#[test]
+fn a_load_that_outlives_its_stream_reports_no_corruption() {
+    // Without a memory map, every committed row counts as cold.
+    let (fs, options) = (
+        varve_vfs::SimFs::new().shared(),
+        varve_backend_btree::BtreeOptions::default(),
+    );
+    let engine = varve_backend_btree::BtreeEngine::open(fs, "/db", options).unwrap();
+    let store = open_on(Arc::new(engine), manual_options());
+    let stream = watch(&store);
+    apply_batch(&store);
+    store.backend().force_commit().unwrap();
+    store.step_watchers();
+    let load = stream.load_cached(usize::MAX).unwrap();
+    drop(stream);
+    compact_fully(&store, store.revision());
+    load();
+    assert!(store.failure().is_none());
+}

@@ -7,7 +7,6 @@ use varve_backend::cached;
 use varve_rpc::{Account, Status};
 use varve_vfs::IoBudget;
 
-use crate::admission::gate::Permit;
 use crate::member::core::Core;
 use crate::member::work::Work;
 use crate::runtime::spawn_blocking;
@@ -23,17 +22,17 @@ pub(super) async fn blocking<T: Send + 'static>(
 
 /// A request's read of the store. It first uses only cached pages. If it needs the disk, it gives up its permit, waits for
 /// its turn at the disk, and runs again on another thread.
-pub(super) struct Read<'a> {
+pub(super) struct Read<'a, P> {
     pub(super) account: &'a Arc<Account>,
-    pub(super) permit: Option<Permit>,
+    pub(super) permit: P,
     /// Whether it is fast enough for the event loop, if it is cached.
     pub(super) is_short: bool,
     /// The memory to charge while it runs on another thread.
     pub(super) bytes: usize,
 }
 
-impl<'a> Read<'a> {
-    pub(super) fn new(account: &'a Arc<Account>, permit: Option<Permit>, is_short: bool) -> Self {
+impl<'a, P: Send + 'static> Read<'a, P> {
+    pub(super) fn new(account: &'a Arc<Account>, permit: P, is_short: bool) -> Self {
         Self {
             account,
             permit,

@@ -176,8 +176,8 @@ pub(super) async fn delete_range(
     let demand = Demand::delete(core.store(), &request, message.len());
     let demand = admit::with_watchers(work, demand, [(&request.key[..], &request.range_end[..])]);
     let as_txn = FlatTxn::of(Op::DeleteRange(request.clone()));
-    let _turn = listing::turn_if_many(work, ctx, demand, as_txn.all_operations()).await?;
     load_rows(work, ctx, &who, demand, &as_txn).await?;
+    let _turn = listing::turn_if_many(work, ctx, demand, as_txn.all_operations()).await?;
     work.admit_write(demand).await?;
     match work.apply(core.propose_for(&who, &request).await?).await? {
         Applied::DeleteRange {
@@ -222,8 +222,8 @@ pub(super) async fn txn(
         let who = admit::enter(work, ctx).await?;
         let demand = Demand::txn(core.store(), &request, message.len());
         let demand = admit::with_watchers(work, demand, admit::changed_keys(&request));
-        let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
         load_rows(work, ctx, &who, demand, &request).await?;
+        let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
         work.admit_write(demand).await?;
         if work.has_queued() {
             core.check_txn_quota(&request).await?;
@@ -244,8 +244,8 @@ pub(super) async fn txn(
     Ok(encode::txn(&core.header(), applied))
 }
 
-/// Prefetches the rows of a write, before it takes a place in the write window. A caller without permission causes no
-/// I/O, and gets its error when the entry is applied.
+/// Prefetches the rows of a write, before it takes a place in the write window. It skips a caller without
+/// permission, which gets its error when the entry is applied.
 async fn load_rows(
     work: &mut Work,
     ctx: &RequestCtx,
@@ -306,7 +306,7 @@ async fn read_txn(
     let demand = Demand::txn(core.store(), &request, 0);
     let _turn = listing::turn_if_many(work, ctx, demand, request.all_operations()).await?;
     let permit = work.admit_read(demand).await?;
-    let applied = Read::new(&ctx.account, Some(permit), false)
+    let applied = Read::new(&ctx.account, permit, false)
         .run(work, move |core| {
             let view = core.store().read();
             let evaluated = eval_read_only(&request, &view);

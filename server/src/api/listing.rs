@@ -51,10 +51,15 @@ pub(super) async fn read(
         drop(permit);
         None
     } else {
+        // A page can wait long for the disk, and must not use up the budget meanwhile.
+        let expected = usize::try_from(2 * demand.read_bytes)
+            .ok()
+            .filter(|_| is_short)
+            .unwrap_or(limit);
         let (read, options) = (
             Read {
-                bytes: limit,
-                ..Read::new(account, Some(permit), is_short)
+                bytes: limit.min(expected),
+                ..Read::new(account, permit, is_short)
             },
             options.clone(),
         );

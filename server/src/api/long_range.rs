@@ -14,10 +14,11 @@ use varve_rpc::{
     Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, Status, too_long,
 };
 
-use super::blocking::blocking;
+use super::blocking::Read;
 use super::header::put_header;
-use super::pairs::{Extent, Pairs, is_found_at_once};
+use super::pairs::{Extent, MOST_PAIRS, Pairs, is_found_at_once};
 use super::{admit, encode};
+use crate::admission::cost::Demand;
 use crate::member::core::{Core, Header};
 use crate::member::work::Work;
 
@@ -44,17 +45,16 @@ pub(super) async fn answer(
         None => {
             let turn = admit::large_response(work, account, work.demand.cost()).await?;
             let waiting = Arc::new(());
-            let measured = {
-                let (core, caller) = (Arc::clone(core), Arc::downgrade(&waiting));
-                blocking(move || measure(&core, &options, &caller)).await
-            };
-            drop((waiting, turn));
-            measured?
+            let caller = Arc::downgrade(&waiting);
+            Read::new(account, turn, false)
+                .run(work, move |core| measure(core, &options, &caller))
+                .await?
         }
     };
     let len_bytes = measured.len_bytes as usize;
     work.response_count = measured.extent.count;
-    let (rest, turns) = (work.continuation(), Arc::clone(account));
+    let (mut rest, turns) = (work.continuation(), Arc::clone(account));
+    rest.demand = Demand::read(MOST_PAIRS as u64, PART_BYTES as u64);
     Ok(Parts::new(len_bytes, account, |sink| {
         send(rest, turns, measured, sink)
     }))
@@ -130,20 +130,16 @@ async fn send(
     put_header(part.buf(), &header, extent.revision);
     let mut sent = 0;
     loop {
-        let is_last;
+        let next;
         // Part by part: nobody waits for a long list to end, and short requests find an idle core.
         let turn = admit::large_response(&mut work, &account, PART_BYTES as u64).await?;
-        (pairs, part, is_last) = blocking(move || {
-            let next = pairs.load()?;
-            let is_last = next.is_empty();
-            encode::put_pairs(&mut part, next);
-            Ok((pairs, part, is_last))
-        })
-        .await?;
-        drop(turn);
-        if is_last {
+        (pairs, next) = Read::new(&account, turn, false)
+            .run(&work, move |_| pairs.advanced())
+            .await?;
+        if next.is_empty() {
             break;
         }
+        encode::put_pairs(&mut part, next);
         if part.size() >= PART_BYTES {
             let full = std::mem::replace(&mut part, MessageBuilder::next_part(PART_BYTES));
             sent += full.size();

@@ -11,7 +11,7 @@ use varve_rpc::Status;
 /// So many take a quarter of a millisecond. Whoever needs the same core, a put among them, waits for that long: with
 /// 4096 at once, 99 % of the puts beside a list waited up to 5.5 ms.
 const FIRST_PAIRS: usize = 16;
-const MOST_PAIRS: usize = 256;
+pub(super) const MOST_PAIRS: usize = 256;
 
 /// What an answer says of a range beside its pairs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -81,6 +81,12 @@ impl Pairs {
             step: FIRST_PAIRS,
         };
         Ok((pairs, extent))
+    }
+
+    /// Like [`load`](Self::load) on a copy, so that it can be repeated.
+    pub(super) fn advanced(&self) -> Result<(Self, Vec<Bytes>), Status> {
+        let mut rest = self.clone();
+        rest.load().map(|loaded| (rest, loaded))
     }
 
     /// Loads the next pairs; none after the last.

@@ -56,11 +56,8 @@ pub(super) async fn serve(
     loop {
         let loaded;
         let permit = rest.admit_read(Demand::read(0, PIECE_BYTES as u64)).await?;
-        (pairs, loaded) = Read::new(&ctx.account, Some(permit), false)
-            .run(work, move |_| {
-                let mut pairs = pairs.clone();
-                pairs.load().map(|loaded| (pairs, loaded))
-            })
+        (pairs, loaded) = Read::new(&ctx.account, permit, false)
+            .run(work, move |_| pairs.advanced())
             .await?;
         if loaded.is_empty() {
             break;

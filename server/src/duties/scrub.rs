@@ -83,9 +83,10 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>, restart_from: Insta
         }
         let (compared_at, repeat_due) = (Instant::now(), Instant::now() + repeat_after);
         repeat_after = (2 * repeat_after).min(interval);
+        let was_copy = core.database_is_copy();
         while Instant::now() < pass_due {
             // A new member or a received snapshot should not wait hours for its first comparison.
-            if peer_ids(core) != peers {
+            if peer_ids(core) != peers || (!was_copy && core.database_is_copy()) {
                 repeat_after = FIRST_REPEAT_AFTER;
                 break;
             }

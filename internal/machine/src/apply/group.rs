@@ -62,10 +62,11 @@ impl Applier {
             .take(MAX_ENTRIES)
             .take_while(|entry| self.is_new(entry.index));
         let requests: Vec<Asked> = new.map_while(decode).collect();
-        let (store, count, mut reads) = (self.parts.store.clone(), requests.len(), Vec::new());
-        for asked in &requests {
-            asked.request.deciding_reads(&mut reads);
-        }
+        let (store, count) = (self.parts.store.clone(), requests.len());
+        let reads: Vec<_> = requests
+            .iter()
+            .filter_map(|asked| asked.request.first_read())
+            .collect();
         store.prefetch(&reads);
 
         let mut rest = entries.iter().zip(requests);

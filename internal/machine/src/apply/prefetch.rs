@@ -1,7 +1,7 @@
 //! The stored rows that a write request reads, so that they can be loaded before the serial stage needs them.
 //!
 //! The member that proposes a request loads them first, which delays only that request. The others skip the reads that
-//! only a response needs, and load the rest for a whole group of entries at once.
+//! only a response needs, and load the first row of each entry in a group at once.
 use bytes::Bytes;
 use varve_mvcc::{RangeOptions, Store};
 use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -10,9 +10,6 @@ use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
 use super::convert::{range_options, single_key};
 use super::entry::Request;
 use super::txn::{FlatTxn, Op, chosen};
-
-/// A comparison can stop at its first key, so only this many are loaded ahead.
-const COMPARED_ROWS: i64 = 256;
 
 /// The row that a put reads.
 pub fn of_put(put: &PutRequest) -> Option<RangeOptions> {
@@ -52,12 +49,13 @@ pub fn load(store: &Store, txn: &FlatTxn) {
     }
 }
 
+/// The first row of a comparison, at which it may stop.
 pub(super) fn of_compare(compare: &Compare) -> Option<RangeOptions> {
     let needs_row = matches!(
         compare.target(),
         CompareTarget::Value | CompareTarget::Lease
     );
-    needs_row.then(|| range(&compare.key, &compare.range_end, COMPARED_ROWS))
+    needs_row.then(|| range(&compare.key, &compare.range_end, 1))
 }
 
 pub(super) fn of_op(op: &Op) -> Option<RangeOptions> {
@@ -79,20 +77,12 @@ fn range(key: &Bytes, end: &Bytes, limit: i64) -> RangeOptions {
 }
 
 impl Request {
-    /// The rows that decide the request's effect, and not only its response.
-    pub(super) fn deciding_reads(&self, ranges: &mut Vec<RangeOptions>) {
-        let kept = |put: &PutRequest| of_put(put).filter(|_| put.ignore_value || put.ignore_lease);
+    /// The first row that decides the request's effect. Whether it needs later ones depends on the entries before it.
+    pub(super) fn first_read(&self) -> Option<RangeOptions> {
         match self {
-            Self::Put(put) => ranges.extend(kept(put)),
-            Self::Txn(txn) => {
-                let compares = txn.levels().iter().flat_map(|level| &level.compare);
-                ranges.extend(compares.filter_map(of_compare));
-                ranges.extend(txn.all_operations().filter_map(|op| match op {
-                    Op::Put(put) => kept(put),
-                    _ => None,
-                }));
-            }
-            Self::Other(_) => {}
+            Self::Put(put) => of_put(put).filter(|_| put.ignore_value || put.ignore_lease),
+            Self::Txn(txn) => of_compare(txn.levels().first()?.compare.first()?),
+            Self::Other(_) => None,
         }
     }
 }

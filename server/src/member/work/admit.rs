@@ -13,6 +13,8 @@ use crate::member::core::Core;
 use crate::observe::load::Client;
 use crate::observe::metrics::Limit;
 
+const SMALL_DISK_READ_ROWS: u64 = 32;
+
 impl Work {
     /// Names the caller, and applies its rate limit.
     pub(crate) async fn enter(&mut self, client: Arc<Client>) -> Result<(), Status> {
@@ -106,10 +108,11 @@ impl Work {
     /// Waits until a read may use the disk. As with etcd, a slow disk fails it only if its client gives up.
     pub(crate) async fn admit_disk_read(&self) -> Result<Permit, Status> {
         let rows = self.demand.read_keys.max(1);
-        let in_flight = rows.min(varve_backend::cached::QUEUE_DEPTH as u64);
+        // A small read can use the express lane.
+        let weight = if rows <= SMALL_DISK_READ_ROWS { 1 } else { 2 };
         let mut rest = self.continuation();
         rest.request_bytes = self.request_bytes;
-        rest.pass(|core| &core.admission().disk_reads, in_flight, rows)
+        rest.pass(|core| &core.admission().disk_reads, weight, rows)
             .await
     }
 

@@ -125,14 +125,18 @@ impl Fixture {
         self.client.hash(HashRequest {}).await.unwrap();
         let hang = self.disk.gate.write().unwrap();
         let other = async {
-            while self.disk.waiting.load(SeqCst) == 0 {
-                tokio::time::sleep(std::time::Duration::from_millis(1)).await;
-            }
+            self.until_waiting(1).await;
             other.await;
             drop(hang);
         };
         let both = Box::pin(async { tokio::join!(blocked, other) });
         assert!(tokio::time::timeout(TIMEOUT, both).await.is_ok(), "{name}");
+    }
+
+    async fn until_waiting(&self, reads: usize) {
+        while self.disk.waiting.load(SeqCst) < reads {
+            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+        }
     }
 
     async fn read_others(&self) {
@@ -331,4 +335,35 @@ async fn a_cold_previous_value_delays_only_its_stream() {
         };
         Box::pin(fixture.while_blocked("watch", blocked, fixture.serve_others())).await;
     }
+}
+
+#[tokio::test]
+async fn cold_lists_do_not_keep_a_small_cold_read_from_the_disk() {
+    const LISTS: usize = 6;
+    let fixture = Fixture::start();
+    for n in 0..40 {
+        fixture
+            .client
+            .put(format!("/cold/{n}"), COLD)
+            .await
+            .unwrap();
+    }
+    let list = async |limit| {
+        fixture
+            .client
+            .range(range("/cold/", "/cold0", limit))
+            .await
+            .unwrap()
+    };
+    let blocked = async {
+        let small = async {
+            fixture.until_waiting(LISTS).await;
+            list(3).await
+        };
+        tokio::join!(
+            futures_util::future::join_all((0..LISTS).map(|_| list(0))),
+            small
+        )
+    };
+    Box::pin(fixture.while_blocked("lists", blocked, fixture.until_waiting(LISTS + 1))).await;
 }
