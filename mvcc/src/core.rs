@@ -1,7 +1,7 @@
 //! The state every handle of a store shares, and how readers take a picture of it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use varve_backend::Backend;
@@ -33,8 +33,10 @@ pub(crate) struct Core {
     /// Held for the copy of a pointer.
     latest: RwLock<Latest>,
     standing: Standing,
-    /// A reader has taken a picture since the last transaction looked.
-    asked: AtomicBool,
+    /// The readers since the last publication, up to about [`FREQUENT_READERS`].
+    asked: AtomicUsize,
+    /// The readers that have found no picture, and are waiting for one.
+    blocked_readers: AtomicUsize,
     pub lessor: Lessor,
     pub hub: Arc<Hub>,
     pub compactor: Compactor,
@@ -87,6 +89,9 @@ impl Standing {
 
 /// Writes after a reader whose transactions leave a picture for the next one, with [`Publish::WhenRead`].
 const EXPECT_READERS: usize = 32;
+
+/// From this many readers between two publications, a batch of entries leaves them their picture.
+const FREQUENT_READERS: usize = 2;
 
 /// Delivering the events of this many writes, and freeing what they replaced, takes too long for readers to wait.
 const LARGE_WRITES: usize = 4096;
@@ -176,7 +181,8 @@ impl Core {
             backend,
             standing: Standing::of(&latest),
             latest: RwLock::new(latest),
-            asked: AtomicBool::new(false),
+            asked: AtomicUsize::new(0),
+            blocked_readers: AtomicUsize::new(0),
             checkpoints: Checkpoints::new(role),
             writer: Mutex::new(writer),
             lessor,
@@ -193,12 +199,14 @@ impl Core {
     pub(crate) fn publish(&self, writer: &mut Writer, writes: usize) {
         let expected = self.options.publish == Publish::Always || {
             // A load first: a flag that is only read stays in both processors' caches.
-            if self.asked.load(Ordering::Relaxed) && self.asked.swap(false, Ordering::Relaxed) {
+            if self.asked.load(Ordering::Relaxed) > 0 && self.asked.swap(0, Ordering::Relaxed) > 0 {
                 writer.expecting = EXPECT_READERS - 1;
             } else {
                 writer.expecting = writer.expecting.saturating_sub(writes.max(1));
             }
-            writer.expecting > 0 || writes >= LARGE_WRITES
+            writer.expecting > 0
+                || self.blocked_readers.load(Ordering::Relaxed) > 0
+                || writes >= LARGE_WRITES
         };
         self.publish_as(writer, expected);
     }
@@ -218,7 +226,13 @@ impl Core {
 
     /// Whether a reader is waiting for the writer's lock.
     pub(crate) fn has_blocked_reader(&self) -> bool {
-        self.asked.load(Ordering::Relaxed) && self.blocks_readers()
+        self.blocked_readers.load(Ordering::Relaxed) > 0 && self.blocks_readers()
+    }
+
+    /// Whether readers are so rare that letting one wait for an entry costs less than copying the index for all.
+    pub(crate) fn has_few_readers(&self) -> bool {
+        self.asked.load(Ordering::Relaxed) < FREQUENT_READERS
+            && self.blocked_readers.load(Ordering::Relaxed) == 0
     }
 
     /// Takes the picture back if no reader has it, so that the open transaction copies no nodes. Readers then wait for its
@@ -271,6 +285,18 @@ impl Core {
 
     /// What the last ended transaction left.
     pub(crate) fn published(&self) -> Arc<Published> {
+        if self.asked.load(Ordering::Relaxed) < FREQUENT_READERS {
+            self.asked.fetch_add(1, Ordering::Relaxed);
+        }
+        self.left_picture().unwrap_or_else(|| {
+            self.blocked_readers.fetch_add(1, Ordering::Relaxed);
+            let picture = self.wait_for_picture();
+            self.blocked_readers.fetch_sub(1, Ordering::Relaxed);
+            picture
+        })
+    }
+
+    fn wait_for_picture(&self) -> Arc<Published> {
         loop {
             if let Some(picture) = self.left_picture() {
                 return picture;
@@ -286,9 +312,6 @@ impl Core {
     }
 
     fn left_picture(&self) -> Option<Arc<Published>> {
-        if !self.asked.load(Ordering::Relaxed) {
-            self.asked.store(true, Ordering::Relaxed);
-        }
         self.latest.read().picture.clone()
     }
 

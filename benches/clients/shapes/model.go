@@ -146,7 +146,7 @@ func (s *store) change(ctx context.Context) error {
 func (s *store) load() shape {
 	var order []*entry
 	return shape{
-		name: "load", title: "Loading in transactions of 100 puts", writes: true, unlimited: true, requests: *keys,
+		name: "load", title: "Loading in transactions of 100 puts", writes: true, unlimited: true, probe: true, requests: *keys,
 		prepare: func(ctx context.Context) error {
 			s.loaded.entries = make([]entry, *keys)
 			for _, n := range scattered(*keys, 1) {

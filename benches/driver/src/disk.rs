@@ -55,7 +55,13 @@ pub(crate) struct Disk {
 
 impl Disk {
     pub(crate) fn mount(device: &Program, path: String) -> Result<Self> {
-        let [image, model, fuse] = ["image", "model", "fuse"].map(|name| format!("{path}.{name}"));
+        // The host's own writeback would stall the model.
+        let home = format!("{path}.device");
+        std::fs::create_dir(&home)?;
+        Program::new("mount")
+            .args(["-t", "tmpfs", "tmpfs", &home])
+            .output()?;
+        let [image, model, fuse] = ["image", "model", "fuse"].map(|name| format!("{home}/{name}"));
         std::fs::create_dir(&path)?;
         std::fs::create_dir(&fuse)?;
         File::create(&image)?.set_len(8 << 30)?;
@@ -110,7 +116,7 @@ impl Drop for Disk {
         drop(umount.args([&self.path]).output());
         drop(
             umount
-                .args(["-l".into(), format!("{}.fuse", self.path)])
+                .args(["-l".into(), format!("{}.device", self.path)])
                 .output(),
         );
     }

@@ -34,6 +34,15 @@ impl WriteTxn<'_> {
         self.unpublished.applied = Some((index, term));
     }
 
+    /// Lets the transaction change the index in place if readers are rare, which saves a third of an update's time. Call
+    /// this first, and end the transaction as soon as it [has a blocked reader](Self::has_blocked_reader).
+    #[doc(hidden)]
+    pub fn expect_short_entries(&mut self) {
+        if self.core.has_few_readers() {
+            self.core.withdraw_picture(&mut self.writer);
+        }
+    }
+
     /// Whether a reader is waiting for this transaction to end.
     #[doc(hidden)]
     pub fn has_blocked_reader(&self) -> bool {

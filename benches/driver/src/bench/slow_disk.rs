@@ -4,11 +4,12 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::args::Args;
 use crate::cgroup::Limit;
-use crate::cluster::{Cluster, WorkDir};
+use crate::cluster::{Cluster, Member, WorkDir};
 use crate::disk::{self, Disk, Model};
 use crate::programs::Program;
 use crate::stats::{Table, figure, number};
@@ -16,7 +17,7 @@ use crate::stats::{Table, figure, number};
 pub(super) const HELP: &str = "Compares both engines with etcd on a modelled disk; needs root and libfuse3-dev
 
 Each row loads a new cluster without limits, and then runs `varve-bench kubernetes` on the model. A cell has the p99 of the
-writes and of the watch lag in milliseconds, and the number of failed requests.
+writes and of the watch lag in milliseconds, and the number of failed requests. The disks are stored in up to 5 GiB of memory.
 
   --disk MODEL     cloud (3,000 IOPS, 125 MB/s) or card (500 write IOPS, 10 MB/s) [default: cloud]
   --nodes N        Number of nodes [default: 2000]
@@ -43,11 +44,15 @@ enum Case {
 const CASES: &[(&str, Case)] = &[
     ("Steady", Case::Steady),
     ("An API server relists", Case::Relist),
-    ("A follower restarts with a cold cache", Case::ColdRestart),
+    ("After a restart with a cold cache", Case::ColdRestart),
     ("Compactions", Case::Compaction),
     ("A learner gets a snapshot", Case::Snapshot),
     ("Data of twice the memory limit", Case::LowMemory),
 ];
+
+fn data_dir(disk: &Disk) -> String {
+    format!("--data-dir={}/data", disk.path)
+}
 
 fn trial(
     args: &Args,
@@ -74,13 +79,12 @@ fn trial(
         server = server.with(SHORT_LOG);
     }
     let dir = WorkDir::new(args)?;
-    let disks = (0..MEMBERS).map(|n| Disk::mount(device, dir.join(&n.to_string())));
+    let disks = (0..MEMBERS + usize::from(case == Case::Snapshot))
+        .map(|n| Disk::mount(device, dir.join(&n.to_string())));
     let disks = disks.collect::<Result<Vec<_>>>()?;
     let mut cluster = Cluster::new(args, &server, MEMBERS)?;
     for (member, disk) in cluster.members.iter_mut().zip(&disks) {
-        member.program = member
-            .program
-            .args([format!("--data-dir={}/data", disk.path)]);
+        member.program = member.program.args([data_dir(disk)]);
     }
     cluster.start()?;
 
@@ -104,14 +108,17 @@ fn trial(
     }
     sleep(SETTLE / 2);
     disks.iter().try_for_each(|disk| disk.set_model(model))?;
-    sleep(SETTLE / 2 + Duration::from_secs(quarter));
     if case == Case::ColdRestart {
-        let follower = (cluster.leader()? + 1) % MEMBERS;
-        cluster.members[follower].kill();
-        disks[follower].evict()?;
-        cluster.members[follower].spawn()?;
+        // The trial begins as soon as the members serve.
+        let generator = Pid::from_child(&load.child);
+        kill_process(generator, Signal::STOP)?;
+        cluster.members.iter_mut().for_each(Member::kill);
+        disks.iter().try_for_each(Disk::evict)?;
+        cluster.start()?;
+        kill_process(generator, Signal::CONT)?;
     } else if case == Case::Snapshot {
-        cluster.add_learner()?;
+        sleep(SETTLE / 2 + Duration::from_secs(quarter));
+        cluster.add_learner_with(disks.last().map(data_dir))?;
     }
     let report = load.json()?;
     ensure!(

@@ -12,7 +12,7 @@ use varve_raftnode::Fatal;
 
 use super::access;
 use super::dispatch::{after, name};
-use super::entry::{self, Asked};
+use super::entry::{self, Asked, Request};
 use super::error::ApplyError;
 use super::outcome::Applied;
 use super::state::Applier;
@@ -20,6 +20,8 @@ use super::waiters::ApplyTrace;
 
 /// The most entries that are decoded together.
 const MAX_ENTRIES: usize = 64;
+/// A reader may have to wait for an entry with this many operations.
+const FEW_OPERATIONS: usize = 4;
 /// A transaction ends after this long, because its first response waits for its last entry.
 const MAX_DURATION: Duration = Duration::from_micros(250);
 
@@ -69,12 +71,17 @@ impl Applier {
             .collect();
         store.prefetch(&reads);
 
+        let is_long = |asked: &Asked| matches!(&asked.request, Request::Txn(txn) if txn.all_operations().nth(FEW_OPERATIONS).is_some());
+        let are_short = !requests.iter().any(is_long);
         let mut rest = entries.iter().zip(requests);
         while rest.len() > 0 {
             self.catch_up_index();
             let is_single =
                 self.parts.observer.wants_each_entry() || self.parts.seeded.puts_index_apart();
             let mut group = Group::begin(&store, rest.len());
+            if are_short {
+                group.write.expect_short_entries();
+            }
             for (entry, asked) in rest.by_ref() {
                 self.trail.reach(entry);
                 self.add(&mut group, entry, asked)?;

@@ -205,6 +205,8 @@ pub(super) async fn run(
             .as_ref(),
     );
 
+    // The watches begin afterwards, so that the store may be restarted meanwhile.
+    tokio::time::sleep(args.settle).await;
     let mut servers = Vec::new();
     for index in 0..args.api_servers {
         let connecting = Box::pin(Connected::new(setup, index, &loaded, revision));
@@ -212,7 +214,6 @@ pub(super) async fn run(
         servers.push(connected.context("failed to create the watches")??);
     }
     let mix = Mix::new(args, nodes, &mut random);
-    tokio::time::sleep(args.settle).await;
 
     let first = Sample {
         server: monitor.sample().await,
