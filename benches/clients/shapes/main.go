@@ -37,6 +37,7 @@ var (
 	pages      = flag.Int("pages", 100, "the number of pages in a paginated list")
 	timeLimit  = flag.Duration("time-limit", 2*time.Minute, "the time limit per shape")
 	sampleTime = flag.Duration("sample-time", 4*time.Second, "stop repeating a request after this time")
+	probeLoad  = flag.Bool("probe-load", false, "time another client's puts during the load, which makes the history vary")
 	list       = flag.Bool("list", false, "print the name and title of each shape")
 	input      = bufio.NewReader(os.Stdin)
 )

@@ -146,7 +146,7 @@ func (s *store) change(ctx context.Context) error {
 func (s *store) load() shape {
 	var order []*entry
 	return shape{
-		name: "load", title: "Loading in transactions of 100 puts", writes: true, unlimited: true, probe: true, requests: *keys,
+		name: "load", title: "Loading in transactions of 100 puts", writes: true, unlimited: true, probe: *probeLoad, requests: *keys,
 		prepare: func(ctx context.Context) error {
 			s.loaded.entries = make([]entry, *keys)
 			for _, n := range scattered(*keys, 1) {
@@ -163,7 +163,10 @@ func (s *store) load() shape {
 			return err
 		},
 		verify: func(ctx context.Context) error {
-			revision := expect("the revision", s.loaded.revision, int64(2+*keys/batch))
+			var revision error
+			if !*probeLoad {
+				revision = expect("the revision", s.loaded.revision, int64(2+*keys/batch))
+			}
 			return errors.Join(revision, s.expectCount(ctx, prefix, *keys), s.change(ctx))
 		},
 	}

@@ -38,7 +38,7 @@ fn metrics(shape: &Value) -> Run {
 
 pub(super) fn run(args: &Args) -> Result<()> {
     let ([a, b], keys) = (args.sides()?, args.get::<u32>("--keys")?);
-    let program = go_client("shapes")?.with(format!("-keys={keys}"));
+    let program = go_client("shapes")?.with(format!("-keys={keys} -probe-load"));
     let start = |server| Cluster::running(args, server, args.get("--members")?);
     let clusters = [start(&a)?, start(&b)?];
     let connect = |side: usize| ShapeClient::new(&program, &clusters[side], 5 * TIMEOUT);

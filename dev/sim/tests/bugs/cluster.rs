@@ -63,7 +63,7 @@ bugs! {
     leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 39, "leases:";
     a_transfer_that_is_published_late: TransferPublishedLate, Faults, 35, "leases:";
     progress_that_passes_an_event: ProgressPassesEvent, Faults, 0, "progress was reported";
-    a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 0, "";
+    a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 0, "has prev_kv";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";

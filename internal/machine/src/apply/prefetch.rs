@@ -2,26 +2,14 @@
 //!
 //! The member that proposes a request loads them first, which delays only that request. The others skip the reads that
 //! only a response needs, and load the first row of each entry in a group at once.
-use bytes::Bytes;
 use varve_mvcc::{RangeOptions, Store};
-use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
-use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
+use varve_proto::etcdserverpb::Compare;
+use varve_proto::etcdserverpb::compare::TargetUnion;
 
-use super::convert::{range_options, single_key};
 use super::entry::Request;
+pub use super::txn::rows::of_put;
+use super::txn::rows::{of_compare, of_op};
 use super::txn::{FlatTxn, Op, chosen};
-
-/// The row that a put reads.
-pub fn of_put(put: &PutRequest) -> Option<RangeOptions> {
-    (put.prev_kv || put.ignore_value || put.ignore_lease).then(|| single_key(&put.key))
-}
-
-/// The rows that a deletion reads.
-fn of_delete(delete: &DeleteRangeRequest) -> Option<RangeOptions> {
-    delete
-        .prev_kv
-        .then(|| range(&delete.key, &delete.range_end, 0))
-}
 
 /// The rows that a transaction may read.
 ///
@@ -46,33 +34,6 @@ pub fn of_txn(txn: &FlatTxn) -> Vec<RangeOptions> {
 pub fn load(store: &Store, txn: &FlatTxn) {
     if let Ok((_, operations)) = chosen(&store.read(), txn) {
         store.prefetch(&operations.iter().filter_map(of_op).collect::<Vec<_>>());
-    }
-}
-
-/// The first row of a comparison, at which it may stop.
-pub(super) fn of_compare(compare: &Compare) -> Option<RangeOptions> {
-    let needs_row = matches!(
-        compare.target(),
-        CompareTarget::Value | CompareTarget::Lease
-    );
-    needs_row.then(|| range(&compare.key, &compare.range_end, 1))
-}
-
-pub(super) fn of_op(op: &Op) -> Option<RangeOptions> {
-    match op {
-        Op::Range(range) => (!range.count_only).then(|| range_options(range)),
-        Op::Put(put) => of_put(put),
-        Op::DeleteRange(delete) => of_delete(delete),
-        Op::Txn(_) | Op::Nothing => None,
-    }
-}
-
-fn range(key: &Bytes, end: &Bytes, limit: i64) -> RangeOptions {
-    RangeOptions {
-        end: end.clone(),
-        limit,
-        skip_count: true,
-        ..single_key(key)
     }
 }
 

@@ -4,6 +4,7 @@
 //! decided on the state before the transaction; then every operation on the chosen path is checked
 //! against that same state, so that a transaction that cannot run whole does not run at all.
 mod flat;
+pub(super) mod rows;
 
 use std::cmp::Ordering;
 
@@ -18,7 +19,6 @@ use varve_proto::wire::KeyValueView;
 use super::convert::{range_options, single_key};
 use super::error::ApplyError;
 use super::outcome::{OpApplied, TxnApplied};
-use super::prefetch;
 
 pub(crate) use flat::Unreadable;
 #[cfg(test)]
@@ -88,11 +88,11 @@ pub(crate) fn apply_txn(
     has_client: HasClient<'_>,
 ) -> Result<TxnApplied, ApplyError> {
     let mut compares = request.levels().iter().flat_map(|level| &level.compare);
-    if compares.any(|compare| prefetch::of_compare(compare).is_some()) {
+    if compares.any(|compare| rows::of_compare(compare).is_some()) {
         txn.unblock_readers();
     }
     let path = Path::choose(txn, request)?;
-    if path.steps().any(|op| prefetch::of_op(op).is_some()) {
+    if path.steps().any(|op| rows::of_op(op).is_some()) {
         txn.unblock_readers();
     }
     check(txn, &path, Some(lessor))?;
