@@ -88,11 +88,11 @@ pub(crate) fn apply_txn(
     has_client: HasClient<'_>,
 ) -> Result<TxnApplied, ApplyError> {
     let mut compares = request.levels().iter().flat_map(|level| &level.compare);
-    if compares.any(|compare| rows::of_compare(compare).is_some()) {
+    if compares.any(rows::is_slow_compare) {
         txn.unblock_readers();
     }
     let path = Path::choose(txn, request)?;
-    if path.steps().any(|op| rows::of_op(op).is_some()) {
+    if path.steps().any(rows::is_slow_op) {
         txn.unblock_readers();
     }
     check(txn, &path, Some(lessor))?;

@@ -45,3 +45,47 @@ fn range(key: &Bytes, end: &Bytes, limit: i64) -> RangeOptions {
         ..single_key(key)
     }
 }
+
+/// Whether a comparison may read the disk or visit many keys, so that readers must not wait for it.
+pub(super) fn is_slow_compare(compare: &Compare) -> bool {
+    !compare.range_end.is_empty() || of_compare(compare).is_some()
+}
+
+/// Like [`is_slow_compare`], for an operation.
+pub(super) fn is_slow_op(op: &Op) -> bool {
+    let has_range = match op {
+        Op::Range(range) => !range.range_end.is_empty(),
+        Op::DeleteRange(delete) => !delete.range_end.is_empty(),
+        Op::Put(_) | Op::Txn(_) | Op::Nothing => false,
+    };
+    has_range || of_op(op).is_some()
+}
+
+#[cfg(test)]
+mod tests {
+    use varve_proto::etcdserverpb::RangeRequest;
+
+    use super::*;
+
+    #[test]
+    fn a_range_of_keys_is_slow_even_if_it_reads_no_rows() {
+        for (end, is_slow) in [("", false), ("z", true)] {
+            let count = RangeRequest {
+                range_end: end.into(),
+                count_only: true,
+                ..RangeRequest::default()
+            };
+            let delete = DeleteRangeRequest {
+                range_end: end.into(),
+                ..DeleteRangeRequest::default()
+            };
+            let compare = Compare {
+                range_end: end.into(),
+                ..Compare::default()
+            };
+            assert_eq!(is_slow_op(&Op::Range(count)), is_slow);
+            assert_eq!(is_slow_op(&Op::DeleteRange(delete)), is_slow);
+            assert_eq!(is_slow_compare(&compare), is_slow);
+        }
+    }
+}
