@@ -223,6 +223,15 @@ pub(super) fn create_with<T, E: From<StartError>>(
 }
 
 fn is_link_or_mount(dir: &Path) -> bool {
+    // A bind mount can have its parent's device number.
+    #[cfg(target_os = "linux")]
+    {
+        use rustix::fs::{AtFlags, CWD, StatxAttributes, StatxFlags, statx};
+        let found = statx(CWD, dir, AtFlags::empty(), StatxFlags::empty());
+        if found.is_ok_and(|found| found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT)) {
+            return true;
+        }
+    }
     #[cfg(unix)]
     let device = |dir: &Path| {
         dir.metadata()
