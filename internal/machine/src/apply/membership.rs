@@ -244,12 +244,29 @@ impl Applier {
         Ok(rows)
     }
 
+    /// A member publishes its attributes after the entry that adds it, so an unknown one means that two histories were
+    /// joined. etcd stops here too. An offline replay has no local member, and may lack the member list.
+    fn check_publisher(&self, entry: &Entry, id: u64) -> Result<(), Fatal> {
+        let cluster = self.parts.cluster.read();
+        let is_member = cluster.member(cluster.local_id).is_some();
+        if is_member && self.is_new(entry.index) && !has_listed(&cluster, id) {
+            return Err(format!(
+                "entry {} updates the unknown member {id:x}, so this member's history differs from its leader's. If it was \
+                 forced or restored, stop the old members and restore it again. Otherwise, replace it",
+                entry.index
+            )
+            .into());
+        }
+        Ok(())
+    }
+
     pub(super) fn set_attributes(
         &mut self,
         entry: &Entry,
         id: u64,
         attributes: &Attributes,
     ) -> Result<(), Fatal> {
+        self.check_publisher(entry, id)?;
         // During a replay, the v2 store is behind the member list. Each ignores a member that it does not have.
         let mut v2 = self.parts.v2.write();
         if v2.entry(format!("/0/members/{id:x}")).is_some() {

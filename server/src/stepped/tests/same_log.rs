@@ -14,7 +14,7 @@ use varve_proto::raftpb::{
     ConfChange, ConfChangeType, Entry, EntryType, Message, MessageType, Snapshot,
 };
 use varve_raftnode::membership::{Cluster, Member as Peer, cluster_id, to_json};
-use varve_raftnode::{StateExport, Transport};
+use varve_raftnode::{Role, StateExport, Transport};
 use varve_snap::SnapName;
 use varve_state::apply::conf_change::{conf_state, with_limit};
 use varve_vfs::SimFs;
@@ -182,7 +182,7 @@ fn draw_change(index: u64, cluster: &Cluster, rng: &mut Rng) -> ConfChange {
     }
 }
 
-fn draw_request(id: u64, rng: &mut Rng) -> Vec<u8> {
+fn draw_request(id: u64, cluster: &Cluster, rng: &mut Rng) -> Vec<u8> {
     let header = Some(RequestHeader {
         id,
         ..RequestHeader::default()
@@ -201,7 +201,12 @@ fn draw_request(id: u64, rng: &mut Rng) -> Vec<u8> {
         }
         1 => request.lease_revoke = Some(LeaseRevokeRequest { id: lease }),
         2 => {
-            let path = format!("/0/members/{:x}/attributes", rng.u64(1..id));
+            let known: Vec<_> = cluster
+                .members()
+                .map(|m| m.id)
+                .chain(cluster.removed())
+                .collect();
+            let path = format!("/0/members/{:x}/attributes", rng.choice(known).unwrap());
             return v2_put(
                 id,
                 &path,
@@ -247,7 +252,10 @@ fn run(seed: u64) {
             };
             (EntryType::EntryConfChange, change.encode_to_vec())
         } else {
-            (EntryType::EntryNormal, draw_request(index, rng))
+            (
+                EntryType::EntryNormal,
+                draw_request(index, &reference.cluster(), rng),
+            )
         };
         log.push(Entry {
             r#type: kind.into(),
@@ -333,4 +341,35 @@ fn a_snapshot_keeps_a_malformed_entry_from_being_replayed() {
     log.push(entry(4, b"\x4a\x01\x08\xa2\x06\x02\x08\x01".to_vec()));
     catch_up(&mut member, &log);
     assert_eq!(snapshots(), [4]);
+}
+
+#[test]
+fn attributes_of_an_unknown_member_stop_the_member() {
+    let rng = &mut Rng::with_seed(1);
+    let mut member = start(&SimFs::new(), EngineKind::Btree, &CompatVersion::ALL, rng);
+    let entry = Entry {
+        term: TERM,
+        index: 3,
+        data: Some(v2_put(3, "/0/members/abc/attributes", r#"{"name":"old"}"#).into()),
+        ..Entry::default()
+    };
+    let append = Message {
+        r#type: MessageType::MsgApp.into(),
+        from: LEADER,
+        to: 1,
+        term: TERM,
+        index: 2,
+        log_term: 1,
+        entries: [entry].into_iter().collect(),
+        commit: 3,
+        ..Message::default()
+    };
+    member.node().receive(append).unwrap();
+    while member.told().failure.is_none()
+        && let Some(role) = Role::ALL.into_iter().find(|role| member.has_work(*role))
+    {
+        member.step(role);
+    }
+    let failure = format!("{:?}", member.told().failure);
+    assert!(failure.contains("unknown member abc"), "{failure}");
 }
