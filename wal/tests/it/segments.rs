@@ -300,13 +300,13 @@ fn zeros_follow_small_appends_and_an_idle_log_writes_none() {
         save(&mut log, index, 17 << 10);
     }
     let (_, appended_bytes) = save(&mut log, 130, 17 << 10);
-    // Two bytes for each one of the small appends: four whole pieces, and no fifth. The thread writes them in its own time.
+    // Two bytes for each one of the small appends: 17 whole pieces, and no more. The thread writes them in its own time.
     let began = std::time::Instant::now();
-    while sim.counts().written_bytes < appended_bytes + 4 * MIB {
+    while sim.counts().written_bytes < appended_bytes + 17 * MIB / 4 {
         assert!(began.elapsed().as_secs() < 60, "the thread writes nothing");
         std::thread::yield_now();
     }
-    assert_eq!(sim.counts().written_bytes, appended_bytes + 4 * MIB);
+    assert_eq!(sim.counts().written_bytes, appended_bytes + 17 * MIB / 4);
     // Needed long before it is full of zeros, twice: taken as it is.
     for index in 131..=132 {
         assert!(save(&mut log, index, 9 << 20).0);
