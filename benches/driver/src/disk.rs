@@ -89,7 +89,6 @@ impl Disk {
         mounted.map(|_| disk)
     }
 
-    #[expect(clippy::host_endian_bytes, reason = "the device maps the file")]
     pub(crate) fn set_model(&self, model: Model) -> Result<()> {
         let bytes: Vec<u8> = model
             .as_flattened()

@@ -208,7 +208,10 @@ impl Query {
         let read = self.client.get(&self.url, "/downgrade/enabled", TIMEOUT);
         match read.await.ok()?.status {
             StatusCode::OK => Some(self.is_listed().await? || self.is_removed().await?),
-            StatusCode::NOT_FOUND => Some(self.verdict_of_34),
+            StatusCode::NOT_FOUND => Some(
+                self.verdict_of_34
+                    || self.added_at.is_some() && self.is_removed().await == Some(true),
+            ),
             _ => None,
         }
     }

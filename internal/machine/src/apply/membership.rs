@@ -102,6 +102,9 @@ impl Applier {
         };
         let configured = self.reconfigure(raft, index, single)?;
         if let Err(rejection) = verdict {
+            if conf_change::adds_learner(&change) {
+                self.rejected_learners.insert(id);
+            }
             tracing::warn!(
                 index,
                 error = rejection.message(),
@@ -249,10 +252,11 @@ impl Applier {
     fn check_publisher(&self, entry: &Entry, id: u64) -> Result<(), Fatal> {
         let cluster = self.parts.cluster.read();
         let is_member = cluster.member(cluster.local_id).is_some();
-        if is_member && self.is_new(entry.index) && !has_listed(&cluster, id) {
+        let is_known = has_listed(&cluster, id) || self.rejected_learners.contains(&id);
+        if is_member && self.is_new(entry.index) && !is_known {
             return Err(format!(
                 "entry {} updates the unknown member {id:x}, so this member's history differs from its leader's. If it was \
-                 forced or restored, stop the old members and restore it again. Otherwise, replace it",
+                 forced or restored, stop the old members, keep a copy of this directory and restore it. Otherwise, replace it",
                 entry.index
             )
             .into());

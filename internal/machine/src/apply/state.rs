@@ -1,6 +1,6 @@
 //! The applier: state, and the walk over committed entries.
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 
@@ -77,6 +77,8 @@ pub struct Applier {
     pub rows_are_authoritative: bool,
     /// Changes that make the learners of a received Raft configuration equal to the member list's.
     pub(super) learner_corrections: Vec<ConfChangeSingle>,
+    /// The learners that this run has rejected. A verdict can be a guess, so the peers may list them.
+    pub(super) rejected_learners: BTreeSet<u64>,
     /// The last applied entry.
     pub applied: u64,
     /// Whether etcd or an older release could reject or misread the log since the last Raft snapshot.
@@ -120,6 +122,7 @@ impl Applier {
             learner_corrections: Vec::new(),
             snapshot_wanted: false,
             incompatible_until: 0,
+            rejected_learners: BTreeSet::new(),
             last_v2_request: 0,
             snapshot_from: 0,
             index_apart: Cell::default(),

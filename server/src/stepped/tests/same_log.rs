@@ -373,3 +373,31 @@ fn attributes_of_an_unknown_member_stop_the_member() {
     let failure = format!("{:?}", member.told().failure);
     assert!(failure.contains("unknown member abc"), "{failure}");
 }
+
+#[test]
+fn attributes_of_a_rejected_learner_do_not_stop_the_member() {
+    let rng = &mut Rng::with_seed(1);
+    let mut member = start(&SimFs::new(), EngineKind::Btree, &CompatVersion::ALL, rng);
+    member.set_max_learners(0);
+    let change = ConfChange {
+        id: 3,
+        r#type: ConfChangeType::ConfChangeAddLearnerNode.into(),
+        node_id: 9,
+        context: Some(to_json(&peer(9, 9, true)).into()),
+    };
+    let entry = |index, kind: EntryType, data: Vec<u8>| Entry {
+        r#type: kind.into(),
+        term: TERM,
+        index,
+        data: Some(data.into()),
+    };
+    let attributes = v2_put(4, "/0/members/9/attributes", r#"{"name":"n"}"#);
+    catch_up(
+        &mut member,
+        &[
+            entry(3, EntryType::EntryConfChange, change.encode_to_vec()),
+            entry(4, EntryType::EntryNormal, attributes),
+        ],
+    );
+    assert_eq!(member.member_ids(), [1, 2]);
+}

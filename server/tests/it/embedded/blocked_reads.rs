@@ -112,10 +112,6 @@ impl Fixture {
     }
 
     /// Runs `other` while `blocked` waits for a cold row.
-    #[expect(
-        clippy::await_holding_lock,
-        reason = "only the server's threads wait for it"
-    )]
     async fn while_blocked(&self, name: &str, blocked: impl Future, other: impl Future) {
         for key in ["/cold/a", "/cold/b", "/cold/quota", "/cold/health"] {
             self.client.put(key, COLD).await.unwrap();
