@@ -152,7 +152,11 @@ impl Way {
 fn whatever_meets_a_damaged_page_the_member_ends_and_names_it() {
     for way in WAYS {
         let dir = scratch();
-        let member = without_repair(dir.path());
+        let mut member = without_repair(dir.path());
+        // On a slow machine, the scrub's first pass could find the page before the request does.
+        member
+            .flags
+            .extend(is_varve().then(|| "--scrub-rate=0".to_owned()));
         let (at, outcome, ended) = block_on(async {
             let (server, mut client) = filled(&member).await;
             let at = damage(&member.data_dir, way.key());
