@@ -83,7 +83,6 @@ pub(crate) enum Case {
     SoleRollback,
     /// Precedes the cases that lead to it, because a finding gets the first case that explains it.
     LostQuorum,
-    UnconfirmedBootstrap,
     TornLog,
     TornDatabase,
     SharedIdentity,
@@ -120,11 +119,9 @@ impl Case {
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
             }
-            Self::LostQuorum
-            | Self::UnconfirmedBootstrap
-            | Self::TornDatabase
-            | Self::LostDatabase
-            | Self::NoIntactQuorum => symptom == Unavailable,
+            Self::LostQuorum | Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
+                symptom == Unavailable
+            }
             Self::Forgery => symptom == ForgedValue,
             Self::FullDisk => symptom == Symptom::FullDiskOutage,
         }
@@ -134,11 +131,7 @@ impl Case {
     pub(crate) fn applies_to_etcd(self) -> bool {
         !matches!(
             self,
-            Self::TornLog
-                | Self::TornDatabase
-                | Self::SoleRollback
-                | Self::LostQuorum
-                | Self::UnconfirmedBootstrap
+            Self::TornLog | Self::TornDatabase | Self::SoleRollback | Self::LostQuorum
         )
     }
 }

@@ -251,8 +251,6 @@ impl World {
             Case::TornDatabase
         } else if is_quorum_lost(&logs) {
             Case::LostQuorum
-        } else if self.awaits_bootstrap(voters) {
-            Case::UnconfirmedBootstrap
         } else {
             Case::NoIntactQuorum
         };
@@ -262,22 +260,6 @@ impl World {
         let text = format!("all faults have ended, but {}", conditions.join("; "));
         self.report(5, Symptom::Unavailable, id, text);
         Ok(())
-    }
-
-    /// Whether empty members with `--auto-rejoin` wait for a voter that has exited because of its damaged files.
-    fn awaits_bootstrap(&self, voters: &[Name]) -> bool {
-        let members = voters.iter().map(|name| &self.members[name]);
-        let (running, exited): (Vec<_>, Vec<_>) =
-            members.partition(|member| member.running.is_some());
-        let is_empty = |member: &&Member| {
-            member.config.auto_rejoin
-                && !member.contents.established
-                && member.disk.files(File::Wal).is_empty()
-        };
-        !running.is_empty()
-            && running.iter().all(is_empty)
-            && !exited.is_empty()
-            && exited.iter().all(|member| member.contents.harm.log)
     }
 
     fn voter_log(&self, name: Name) -> VoterLog {
