@@ -169,6 +169,7 @@ impl Ledger {
             time: member.time,
         };
         self.records.insert(index, record);
+        self.history.add_compaction(member.store.compact_revision());
         Ok(())
     }
 

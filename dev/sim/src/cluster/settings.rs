@@ -29,7 +29,7 @@ pub struct Settings {
     pub background_interval: u64,
     /// How long clients wait.
     pub patience: u64,
-    /// Whether clients compact, and watches cannot ask for the pairs before.
+    /// Whether clients compact, so that no watch starts at the first revision.
     pub compacts: bool,
     /// Slots whose members stand in for etcd 3.5, lowest bit for slot 1: a cluster of some of these is one
     /// that is being upgraded.

@@ -1,6 +1,6 @@
 //! The whole history of a store: what each of its revisions changed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::ops::Bound;
 
@@ -69,6 +69,8 @@ pub struct Ledger {
     keys: BTreeMap<Bytes, BTreeMap<i64, Option<Stored>>>,
     /// The last revision that a restore has skipped to.
     bumped: i64,
+    /// The revisions at which the store was compacted.
+    compactions: BTreeSet<i64>,
 }
 
 impl Ledger {
@@ -129,6 +131,16 @@ impl Ledger {
     /// Skips revisions, as a restore can.
     pub fn bump_to(&mut self, revision: i64) {
         self.bumped = revision;
+    }
+
+    /// Records a compaction. The ledger itself keeps every revision.
+    pub fn add_compaction(&mut self, revision: i64) {
+        self.compactions.insert(revision);
+    }
+
+    /// Whether the store was compacted at exactly this revision.
+    pub fn has_compaction_at(&self, revision: i64) -> bool {
+        self.compactions.contains(&revision)
     }
 
     /// The revisions and what each changed.

@@ -96,7 +96,10 @@ pub fn check(watch: &Watch, ledger: &Ledger) -> Checked {
             last = event.revision();
             let before = ledger.get(event.key(), last - 1);
             let before = before.filter(|_| watch.with_previous);
-            if notice.previous.as_ref() != before {
+            // A watcher may catch up from the compaction's revision, whose previous values are gone. All other events
+            // were either delivered before the compaction, or their previous values survive it.
+            let is_compacted = notice.previous.is_none() && ledger.has_compaction_at(last);
+            if notice.previous.as_ref() != before && !is_compacted {
                 let shown = super::operation::pairs(&notice.previous);
                 let before = super::operation::pairs(before);
                 return object(format!("{event} has prev_kv {shown}, expected {before}"));

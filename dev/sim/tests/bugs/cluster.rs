@@ -1,4 +1,4 @@
-//! The simulation of whole servers finds the seeded bugs.
+//! The simulation of whole servers finds every seeded bug.
 
 use varve_sim::cluster::{ActionSet, Bug, Plan, run_seed};
 use varve_sim::{Violation, explain, judge};
@@ -29,10 +29,9 @@ fn find(name: &str, set: ActionSet, first: u64, text: &str) -> (Plan, Violation)
 
 /// Declares a test for each bug: its action set, a seed shortly before one that finds it, and part of the violation.
 macro_rules! bugs {
-    ($($(#[$attribute:meta])* $test:ident: $name:ident, $set:ident, $first:literal, $text:literal;)*) => {
+    ($($test:ident: $name:ident, $set:ident, $first:literal, $text:literal;)*) => {
         const NAMES: &[&str] = &[$(stringify!($name)),*];
         $(#[test]
-        $(#[$attribute])*
         fn $test() {
             find(stringify!($name), ActionSet::$set, $first, $text);
         })*
@@ -64,8 +63,7 @@ bugs! {
     leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 39, "leases:";
     a_transfer_that_is_published_late: TransferPublishedLate, Faults, 35, "leases:";
     progress_that_passes_an_event: ProgressPassesEvent, Faults, 66, "progress was reported";
-    #[ignore = "needs a schedule that compacts before it delivers, which `Member::background` lacks"]
-    a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 0, "has prev_kv";
+    a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 150, "is in the index but not in the backend";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";

@@ -231,8 +231,8 @@ fn draw_watch(rng: &mut Rng, settings: &Settings) -> Action {
         at: who(rng, settings, 200),
         key: rng.below(KEYS),
         all: rng.chance(600),
-        previous: !settings.compacts && rng.chance(500),
-        from_start: rng.chance(500),
+        previous: rng.chance(500),
+        from_start: !settings.compacts && rng.chance(500),
     }
 }
 

@@ -60,7 +60,7 @@ impl World<'_> {
                     Span::Key(Bytes::from(format!("k{key}")))
                 };
                 let number = self.watches.len();
-                let from = i64::from(from_start && !plan.settings.compacts) * 2;
+                let from = i64::from(from_start) * 2;
                 let session = Session::new(number, span, previous, from, self.resolve(at));
                 self.watches.push(session);
                 self.queue.after(WATCH_INTERVAL, Event::Watch(number));

@@ -146,3 +146,16 @@ fn wrong_contents_in_a_watch_are_seen() {
         &["the header has revision 3"],
     );
 }
+
+#[test]
+fn only_an_event_at_a_compactions_revision_may_lack_its_previous_value() {
+    let mut watch = full_watch();
+    let notice = &mut watch.batches[2].notices[0];
+    notice.previous = None;
+    let revision = notice.event.revision();
+    let mut ledger = ledger();
+    ledger.add_compaction(revision + 1);
+    objects(check(&watch, &ledger), Property::Watch, &["has prev_kv []"]);
+    ledger.add_compaction(revision);
+    check(&watch, &ledger).unwrap();
+}
