@@ -82,6 +82,8 @@ pub(crate) struct Advice {
     /// The message recommends stopping the cluster that a new one replaces.
     pub(crate) stop_old: bool,
     pub(crate) force: bool,
+    /// The message says how to create a cluster without its missing members.
+    pub(crate) bootstrap: bool,
     /// The member refuses to vote, and needs a quorum of its peers to be replaced.
     pub(crate) awaits_quorum: bool,
     /// The message recommends `snapshot restore` without naming a file.
@@ -105,6 +107,7 @@ impl Advice {
             start_empty: message.contains("start it empty"),
             stop_old: message.contains("stop the old members"),
             force: message.contains("--force-new-cluster"),
+            bootstrap: message.contains("once with --auto-rejoin=false"),
             awaits_quorum: message.contains("The other members have no quorum")
                 || message.contains("has already been bootstrapped"),
             salvage: message.contains("varveutl salvage"),

@@ -90,6 +90,11 @@ impl History {
         self.voters().count() / 2 + 1
     }
 
+    /// Whether it has never had a write, so that starting it empty loses nothing.
+    pub(crate) fn is_unused(&self) -> bool {
+        self.committed.is_empty() && self.restored.is_empty()
+    }
+
     /// Whether it has committed a write that it was not restored with.
     pub(crate) fn has_own_writes(&self) -> bool {
         let mut writes = self.committed.keys();

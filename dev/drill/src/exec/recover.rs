@@ -227,7 +227,7 @@ impl World {
     }
 
     /// Without an intact quorum, a cluster that stays down is a finding in a listed case. The operator may repair
-    /// members or move files aside first.
+    /// members, move files aside or confirm a new cluster first.
     fn expect_any_service(&mut self, voters: &[Name]) -> Result<()> {
         let serving = self.await_outcomes(voters, SHORT_DEADLINE)?;
         if self.has_failed() {
@@ -240,7 +240,8 @@ impl World {
         for &name in voters {
             let advice = Advice::parse(&self.message(name).unwrap_or_default());
             has_moved |= self.repair(name, &advice)? == Repair::Applied
-                || self.move_aside(name, &advice.move_aside)?;
+                || self.move_aside(name, &advice.move_aside)?
+                || self.confirm_bootstrap(name, &advice)?;
         }
         if has_moved && !self.await_outcomes(voters, DEADLINE)?.is_empty() || self.has_failed() {
             return Ok(());
@@ -260,6 +261,22 @@ impl World {
         let text = format!("all faults have ended, but {}", conditions.join("; "));
         self.report(5, Symptom::Unavailable, id, text);
         Ok(())
+    }
+
+    /// Starts a member once without `--auto-rejoin`, if it advises that and the operator did mean to create a cluster.
+    fn confirm_bootstrap(&mut self, name: Name, advice: &Advice) -> Result<bool> {
+        let id = self.members[&name].history();
+        if !advice.bootstrap || !self.history(id).is_unused() {
+            return Ok(false);
+        }
+        self.log(format_args!(
+            "   starting {name} once without --auto-rejoin"
+        ));
+        self.stop(name)?;
+        self.member(name).config.auto_rejoin = false;
+        self.launch(name)?;
+        self.member(name).config.auto_rejoin = true;
+        Ok(true)
     }
 
     fn voter_log(&self, name: Name) -> VoterLog {

@@ -120,6 +120,13 @@ pub const AWAIT_QUORUM: &str = concat!(
     "The other members have no quorum: keep the data directory, start them, and then start this member again. ",
     if_quorum_is_lost!()
 );
+pub const UNCONFIRMED_BOOTSTRAP: &str = concat!(
+    if_unmounted!(),
+    "The other members have no quorum: start them. With --auto-rejoin, a new cluster needs all of its members, because one that \
+     is down could have data. To create an empty cluster without it, start the empty members once with --auto-rejoin=false, and \
+     with an --initial-cluster-token that no earlier cluster had. ",
+    if_quorum_is_lost!()
+);
 pub const QUORUM_IS_BEHIND: &str = concat!(
     "the other members have a quorum, but lack entries that this member has applied. Either they lost data, or the cluster \
      was restored or forced without this member. Keep all data directories, and compare the databases (etcd-dump-db diff). If \

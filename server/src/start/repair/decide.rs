@@ -128,6 +128,11 @@ impl Evidence {
         self.any(|_| true)
     }
 
+    /// Whether the flags would create a cluster, and nothing shows that it has run before.
+    pub(super) fn may_be_new_cluster(&self) -> bool {
+        self.flags.founds_cluster && self.progress.seen == Seen::Nothing && !self.has_running_peer()
+    }
+
     /// Whether a peer may yet start running.
     fn awaits_peer(&self) -> bool {
         let is_awaited = |peer: &Peer| matches!(peer, Peer::Silent | Peer::Starting { .. });

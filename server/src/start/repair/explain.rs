@@ -88,6 +88,10 @@ impl Case {
                     _ => by_quorum(advice::REPLACE_LOG),
                 },
             ),
+            Reason::NoData if survey.evidence.may_be_new_cluster() => (
+                "the data directory is empty, and not all members have confirmed that the cluster is new",
+                advice::UNCONFIRMED_BOOTSTRAP,
+            ),
             Reason::NoData => (
                 if self.flags.auto_rejoin {
                     "the data directory is empty, and the member failed to rejoin its cluster"

@@ -7,6 +7,7 @@ use rustix::process::Signal;
 use super::group::{Group, wait_for};
 use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
 use super::repair::{VALUE, assert_serves_the_value, cluster, flip};
+use crate::harness::{binary, require_varve};
 
 const ALL: [usize; 3] = [0, 1, 2];
 
@@ -68,7 +69,7 @@ fn a_corrupt_wal_needs_the_flag_and_is_kept() {
 #[test]
 fn a_rejoin_waits_for_a_learner_slot_and_names_the_remedy() {
     let mut group = cluster(3, &["--auto-rejoin"]);
-    let learner = group.add_seat(crate::harness::binary());
+    let learner = group.add_seat(binary());
     super::changes::add(&mut group, &ALL, true, learner);
     assert_serves_the_value(&group, learner);
     let doctor = |seat| String::from_utf8(group.try_ctl(&[seat], &["doctor"]).stdout).unwrap();
@@ -97,7 +98,7 @@ fn a_rejoin_waits_for_a_learner_slot_and_names_the_remedy() {
 #[test]
 fn a_rejoin_waits_until_every_member_has_a_free_learner_slot() {
     let mut group = cluster(3, &["--auto-rejoin", "--max-learners=2"]);
-    let learner = group.add_seat(crate::harness::binary());
+    let learner = group.add_seat(binary());
     group.seats[learner].flags = vec![
         "--max-learners=1".to_owned(),
         "--serve-as-learner".to_owned(),
@@ -166,6 +167,27 @@ fn two_wiped_members_do_not_found_a_cluster() {
             .iter()
             .all(|seat| !group.seats[*seat].data_dir.join("member/wal").exists())
     );
+}
+
+#[test]
+fn a_new_cluster_starts_without_a_member_by_following_the_advice() {
+    require_varve();
+    let mut group = Group::new(vec![binary(); 3]).unwrap();
+    for seat in [0, 1] {
+        group.seats[seat].flags = vec!["--auto-rejoin".into()];
+        group.start(seat, &ALL, "new");
+    }
+    for seat in [0, 1] {
+        wait_logged(&group, seat, "once with --auto-rejoin=false");
+        group.seats[seat].kill();
+        group.seats[seat].flags = vec!["--auto-rejoin=false".into()];
+        group.start(seat, &ALL, "new");
+    }
+    group.ctl_at_last(&[0], &["put", "key", "value"]);
+
+    group.seats[2].flags = vec!["--auto-rejoin".into()];
+    group.start(2, &ALL, "new");
+    assert_eq!(value(&group, 2, "key"), "value");
 }
 
 #[test]
@@ -263,7 +285,7 @@ fn a_repair_or_rejoin_that_is_killed_halfway_resumes() {
 #[test]
 fn a_learner_that_an_operator_added_stays_a_learner() {
     let mut group = cluster(1, &["--auto-rejoin"]);
-    let seat = group.add_seat(crate::harness::binary());
+    let seat = group.add_seat(binary());
     let url = group.seats[seat].peer_url();
     group.ctl_at_last(
         &[0],
@@ -345,7 +367,7 @@ fn a_peer_that_runs_without_a_token_does_not_vouch_for_the_default_one() {
 
 #[test]
 fn an_unrelated_cluster_at_a_peers_url_does_not_stop_a_bootstrap() {
-    let mut group = Group::new(vec![crate::harness::binary(); 3]).unwrap();
+    let mut group = Group::new(vec![binary(); 3]).unwrap();
     group.flags = vec!["--auto-rejoin".into()];
     group.start(0, &[0], "new");
     group.wait_healthy(0);
