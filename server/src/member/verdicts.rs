@@ -118,9 +118,17 @@ impl PeerVerdicts {
     /// `added_at` is the index of the entry that adds it as a learner, if that entry is being decided.
     fn ask(&self, id: u64, cluster: &Cluster, added_at: Option<u64>) -> Option<bool> {
         let others = cluster.members().filter(|m| m.id != cluster.local_id);
-        let urls = others
-            .flat_map(|member| &member.peer_urls)
-            .chain(&self.initial_urls);
+        let urls = others.flat_map(|member| &member.peer_urls);
+        self.ask_at(urls.chain(&self.initial_urls), id, cluster, added_at)
+    }
+
+    fn ask_at<'a>(
+        &self,
+        urls: impl Iterator<Item = &'a String>,
+        id: u64,
+        cluster: &Cluster,
+        added_at: Option<u64>,
+    ) -> Option<bool> {
         let urls: BTreeSet<_> = urls.filter(|url| !self.own_urls.contains(url)).collect();
         let query = |url: &String| Query {
             client: self.client.clone(),
@@ -164,6 +172,14 @@ impl Verdicts for PeerVerdicts {
 
     fn was_missed(&self, id: u64, cluster: &Cluster) -> bool {
         self.ask(id, cluster, None) == Some(true)
+    }
+
+    fn is_known_to_a_member(&self, id: u64, cluster: &Cluster) -> bool {
+        let started = cluster
+            .members()
+            .filter(|member| member.id != cluster.local_id && !member.name.is_empty());
+        let urls = started.flat_map(|member| &member.peer_urls);
+        self.ask_at(urls, id, cluster, None) == Some(true)
     }
 }
 
@@ -286,11 +302,9 @@ mod tests {
         url
     }
 
-    #[test]
-    fn a_peers_rejection_also_applies_to_the_next_entry() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
+    fn verdicts(runtime: &tokio::runtime::Runtime) -> PeerVerdicts {
         let client = varve_raftnode::PeerClient::new(None, PeerTimings::new(TIMEOUT));
-        let verdicts = PeerVerdicts {
+        PeerVerdicts {
             client: PeerClient::new(client),
             runtime: runtime.handle().clone(),
             known_members: BTreeSet::new(),
@@ -299,8 +313,29 @@ mod tests {
             server_version: "3.4.45",
             own_limit: 2,
             last_rejected: Cell::default(),
+        }
+    }
+
+    #[test]
+    fn only_a_started_member_vouches_for_an_unknown_one() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (verdicts, mut cluster) = (verdicts(&runtime), Cluster::new(1, 1));
+        let member = |id, name: &str| varve_raftnode::membership::Member {
+            id,
+            name: name.into(),
+            peer_urls: vec![peer()],
+            ..Default::default()
         };
-        let cluster = Cluster::new(1, 1);
+        cluster.restore_member(member(3, ""));
+        assert!(!verdicts.is_known_to_a_member(2, &cluster));
+        cluster.restore_member(member(4, "started"));
+        assert!(verdicts.is_known_to_a_member(2, &cluster));
+    }
+
+    #[test]
+    fn a_peers_rejection_also_applies_to_the_next_entry() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let (verdicts, cluster) = (verdicts(&runtime), Cluster::new(1, 1));
         assert!(!verdicts.was_accepted(5, 10, &cluster));
         assert!(!verdicts.was_accepted(6, 11, &cluster));
     }

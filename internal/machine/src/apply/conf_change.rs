@@ -23,6 +23,12 @@ pub trait Verdicts: Send {
     fn was_missed(&self, _id: u64, _cluster: &Cluster) -> bool {
         false
     }
+
+    /// Like [`was_missed`](Self::was_missed), but only a member that has run in `cluster` counts. After a forced start, any
+    /// other address can still belong to the old cluster.
+    fn is_known_to_a_member(&self, _id: u64, _cluster: &Cluster) -> bool {
+        false
+    }
 }
 
 impl<F: Fn(u64, u64, &Cluster) -> bool + Send> Verdicts for F {
