@@ -56,16 +56,36 @@ impl Identity {
 #[derive(Debug)]
 pub struct MemberPlace {
     data_dir: PathBuf,
-    /// The log's directory, when it is not below the data directory.
+    /// `--wal-dir`, which may be inside the data directory.
     wal_dir: Option<PathBuf>,
 }
 
 impl MemberPlace {
     /// The log may stand elsewhere.
     pub fn new(data_dir: PathBuf, wal_dir: Option<&Path>) -> Self {
-        let below = data_dir.join(MEMBER).join(WAL);
-        let wal_dir = wal_dir.filter(|dir| *dir != below).map(Path::to_owned);
+        let wal_dir = wal_dir.map(Path::to_owned);
         Self { data_dir, wal_dir }
+    }
+
+    /// The WAL's path relative to the data directory, if it is inside, however the two are spelled.
+    fn inner_wal(&self, fs: &DynFs) -> Option<PathBuf> {
+        let Some(wal) = &self.wal_dir else {
+            return Some(Path::new(MEMBER).join(WAL));
+        };
+        let wal = resolve(fs, wal);
+        let inner = wal.strip_prefix(resolve(fs, &self.data_dir));
+        inner.ok().map(Path::to_owned)
+    }
+
+    /// The entry that staging a WAL outside `member` adds to the data directory.
+    fn staged_wal_entry(&self, fs: &DynFs) -> Option<String> {
+        let wal = self.inner_wal(fs).filter(|wal| !wal.starts_with(MEMBER))?;
+        let first = wal.iter().next()?.to_str()?;
+        Some(if wal == Path::new(first) {
+            format!("{}.{first}", durable::TEMPORARY_PREFIX)
+        } else {
+            first.to_owned()
+        })
     }
 
     /// An empty member that refuses to start leaves the record of its peers, and may advise a restore. An interrupted
@@ -89,7 +109,12 @@ impl MemberPlace {
         let exists = |path| fs.exists(path).map_err(unusable(path));
         if exists(&self.data_dir)? {
             let names = fs.read_dir(&self.data_dir);
-            let is_leftover = |name| name == STAGED || name == MEMBER && self.has_unused_member(fs);
+            let staged_wal = self.staged_wal_entry(fs);
+            let is_leftover = |name| {
+                name == STAGED
+                    || name == MEMBER && self.has_unused_member(fs)
+                    || Some(name) == staged_wal
+            };
             if names.is_ok_and(|names| !names.into_iter().all(is_leftover)) {
                 let dir = self.data_dir.display();
                 let what = format!("data-dir \"{dir}\" not empty or could not be read");
@@ -182,9 +207,15 @@ pub(super) fn create_with<T, E: From<StartError>>(
     } else {
         stage(&member)?
     };
-    let staged_wal = match &place.wal_dir {
-        None => staged.join(WAL),
+    let inner_wal = place.inner_wal(fs);
+    let in_member = inner_wal
+        .as_ref()
+        .and_then(|wal| wal.strip_prefix(MEMBER).ok());
+    // One rename places the member together with a WAL inside it.
+    let separate_wal = place.wal_dir.as_ref().filter(|_| in_member.is_none());
+    let staged_wal = match separate_wal {
         Some(wal) => stage(wal)?,
+        None => staged.join(in_member.unwrap_or(WAL.as_ref())),
     };
     let mut guards_start = false;
     let made = (|| {
@@ -205,7 +236,7 @@ pub(super) fn create_with<T, E: From<StartError>>(
             fs.remove_dir_all(&member).map_err(unusable(&member))?;
         }
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
-        if let Some(wal) = &place.wal_dir {
+        if let Some(wal) = separate_wal {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
         }
         Ok(output)
@@ -220,6 +251,18 @@ pub(super) fn create_with<T, E: From<StartError>>(
         }
     }
     made
+}
+
+/// Makes a path of the real file system absolute, and resolves the links in the part that exists.
+fn resolve(fs: &DynFs, path: &Path) -> PathBuf {
+    let Some(path) = fs.working_dir().map(|dir| dir.join(path)) else {
+        return path.to_owned();
+    };
+    let resolved = path.ancestors().find_map(|existing| {
+        let rest = path.strip_prefix(existing).ok()?;
+        Some(existing.canonicalize().ok()?.join(rest))
+    });
+    resolved.unwrap_or(path)
 }
 
 fn is_link_or_mount(dir: &Path) -> bool {

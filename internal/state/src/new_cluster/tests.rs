@@ -118,6 +118,49 @@ fn a_log_elsewhere_is_never_there_without_its_database() {
 }
 
 #[test]
+fn an_interrupted_restore_can_be_repeated_with_a_wal_anywhere_in_the_data_directory() {
+    for wal in [
+        "/data/member/log",
+        "/data/member/a/b",
+        "/data/wal",
+        "/data/a/b",
+    ] {
+        let healthy = disk();
+        let before = healthy.op_count();
+        restore(&healthy, Some(wal)).unwrap();
+        check_member(&healthy, wal, wal);
+        for op in 0..healthy.op_count() - before {
+            let (fs, what) = (disk(), format!("{wal}, operation {op}"));
+            fs.fail_at(fs.op_count() + op, Fault::Crash);
+            let _cut_off = restore(&fs, Some(wal));
+            let image = fs.crash_image(CrashRule::Subset, op);
+            if !image.shared().exists("/data/member".as_ref()).unwrap() {
+                restore(&image, Some(wal)).unwrap_or_else(|e| panic!("{what}: {e}"));
+                check_member(&image, wal, &what);
+            }
+        }
+    }
+}
+
+#[test]
+#[cfg(unix)]
+fn a_wal_inside_the_data_directory_is_recognized_under_another_path() {
+    let (dir, fs) = (tempfile::tempdir().unwrap(), varve_vfs::RealFs::shared());
+    let link = dir.path().join("link");
+    std::os::unix::fs::symlink(dir.path(), &link).unwrap();
+    let inner = |data: PathBuf, wal: PathBuf| MemberPlace::new(data, Some(&wal)).inner_wal(&fs);
+    let default = Some(PathBuf::from("member/wal"));
+    let cwd = std::env::current_dir().unwrap();
+    assert_eq!(inner("new".into(), cwd.join("new/member/wal")), default);
+    assert_eq!(inner("./new".into(), "new/member/wal/".into()), default);
+    assert_eq!(
+        inner(link.join("new"), dir.path().join("new/member/wal")),
+        default
+    );
+    assert_eq!(inner("new".into(), "newer/member/wal".into()), None);
+}
+
+#[test]
 fn a_full_disk_gets_its_space_back() {
     let fs = disk();
     let used = fs.used_bytes();
