@@ -109,9 +109,11 @@ impl<'a> Cursor<'a> {
         } else if let Some((parent, index)) = self.stack.last() {
             self.prefetched = self.moves.min(BATCH_PAGES);
             match direction {
-                Direction::Forward => parent.load_children((index + 1..).take(self.prefetched)),
+                Direction::Forward => {
+                    parent.load_children_like(&node, (index + 1..).take(self.prefetched))
+                }
                 Direction::Backward => {
-                    parent.load_children((0..*index).rev().take(self.prefetched));
+                    parent.load_children_like(&node, (0..*index).rev().take(self.prefetched));
                 }
             }
         }

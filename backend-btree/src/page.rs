@@ -39,6 +39,9 @@ const ASK_VALUE_FROM: usize = 1024;
 /// Pages at which a processor stops to read ahead; not the file's, which may be of any size.
 const MEMORY_PAGE: usize = 4096;
 
+/// Limits what a prefetch wastes after one huge value. The rest of a larger node is worth a request of its own.
+const MAX_ASSUMED_NODE_BYTES: usize = 64 << 10;
+
 /// The pages of one commit.
 #[derive(Debug, Clone)]
 pub(crate) struct Pages {
@@ -131,9 +134,14 @@ impl Pages {
 
     /// Prefetches a batch of pages from disk. IDs outside this commit are ignored.
     pub(crate) fn load(&self, ids: impl Iterator<Item = u64>) {
+        self.load_extents(ids, self.page_size);
+    }
+
+    /// Like [`load`](Self::load), for `len` bytes from the start of each page.
+    fn load_extents(&self, ids: impl Iterator<Item = u64>, len: usize) {
         let ids = ids.filter(|id| *id < self.high_water);
         let mut offsets = ids.map(|id| self.offset(id));
-        self.source.load_pages(&mut offsets, self.page_size);
+        self.source.load_pages(&mut offsets, len);
     }
 
     /// The header of a tree page, checked against its place.
@@ -424,8 +432,20 @@ impl<'a> Node<'a> {
 
     /// Prefetches a batch of this branch's children from disk.
     pub(crate) fn load_children(&self, indices: impl Iterator<Item = usize>) {
+        self.pages.load(self.children(indices));
+    }
+
+    /// Prefetches whole children for a scan. Their sizes are not known yet, so it assumes that of their `sibling`.
+    pub(crate) fn load_children_like(&self, sibling: &Self, indices: impl Iterator<Item = usize>) {
+        let len = sibling
+            .end
+            .min(MAX_ASSUMED_NODE_BYTES.max(self.pages.page_size));
+        self.pages.load_extents(self.children(indices), len);
+    }
+
+    fn children(&self, indices: impl Iterator<Item = usize>) -> impl Iterator<Item = u64> {
         let elements = indices.map_while(|index| BranchElement::decode(self.element(index)?));
-        self.pages.load(elements.map(|element| element.child));
+        elements.map(|element| element.child)
     }
 
     /// The child at `index`, for a reader that visits all children in order.

@@ -37,8 +37,8 @@ pub(crate) struct ReadAhead {
 }
 
 impl ReadAhead {
-    /// Prefetches the pages at `offsets`, which are within the file, unless they are cached.
-    pub(crate) fn load(&self, map: &Map, file_len: usize, page_size: usize, offsets: &[usize]) {
+    /// Prefetches `extent` bytes at each of `offsets`, which are within the file, unless they are cached.
+    pub(crate) fn load(&self, map: &Map, file_len: usize, extent: usize, offsets: &[usize]) {
         let (mut rest, mut count) = (offsets, 1);
         while !rest.is_empty() {
             let (probed, later) = rest.split_at(count.min(rest.len()));
@@ -46,7 +46,7 @@ impl ReadAhead {
                 let plan = self
                     .period
                     .lock()
-                    .plan(Instant::now(), file_len, page_size, rest);
+                    .plan(Instant::now(), file_len, extent, rest);
                 for range in plan {
                     map.will_need(range.start, range.len());
                 }
@@ -70,7 +70,7 @@ impl Period {
         &mut self,
         now: Instant,
         file_len: usize,
-        page_size: usize,
+        extent: usize,
         offsets: &[usize],
     ) -> Vec<Range<usize>> {
         let was_idle = self.last_miss.is_some_and(|last| now - last > IDLE);
@@ -78,15 +78,15 @@ impl Period {
             *self = Self::default();
         }
         self.last_miss = Some(now);
-        self.missed_bytes += offsets.len() * page_size;
+        self.missed_bytes += offsets.len() * extent;
 
         let mut sorted = offsets.to_vec();
         sorted.sort_unstable();
         let mut ranges: Vec<Range<usize>> = Vec::new();
         for offset in sorted {
             match ranges.last_mut() {
-                Some(last) if offset <= last.end => last.end = offset + page_size,
-                _ => ranges.push(offset..offset + page_size),
+                Some(last) if offset <= last.end => last.end = offset + extent,
+                _ => ranges.push(offset..offset + extent),
             }
         }
         if self.missed_bytes > MIN_MISSED_BYTES.max(file_len / MISSED_DIVISOR) {

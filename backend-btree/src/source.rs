@@ -52,7 +52,7 @@ pub(crate) trait PageSource: Send + Sync + Debug {
     fn prefetch(&self, _offset: u64, _len: usize) {}
 
     /// Starts reading the pages at up to [`BATCH_PAGES`] `offsets` from disk, unless they are cached.
-    fn load_pages(&self, _offsets: &mut dyn Iterator<Item = u64>, _page_size: usize) {}
+    fn load_pages(&self, _offsets: &mut dyn Iterator<Item = u64>, _extent: usize) {}
 }
 
 fn past_end(path: &Path, offset: u64, len: usize, have: u64) -> Error {
@@ -116,7 +116,7 @@ impl PageSource for MappedSource {
         }
     }
 
-    fn load_pages(&self, offsets: &mut dyn Iterator<Item = u64>, page_size: usize) {
+    fn load_pages(&self, offsets: &mut dyn Iterator<Item = u64>, extent: usize) {
         let (len, mut batch, mut count) = (self.len(), [0; BATCH_PAGES], 0);
         let offsets = offsets.filter_map(|offset| usize::try_from(offset).ok());
         for (slot, offset) in batch.iter_mut().zip(offsets.filter(|at| *at < len)) {
@@ -125,7 +125,7 @@ impl PageSource for MappedSource {
         }
         if count > 1 && cached::may_block() {
             self.read_ahead
-                .load(&self.map, len, page_size, &batch[..count]);
+                .load(&self.map, len, extent, &batch[..count]);
         }
     }
 }

@@ -160,3 +160,22 @@ fn a_large_value_is_read_at_once() {
     });
     assert!(faults < 128, "{faults} major faults for 256 pages");
 }
+
+#[test]
+#[ignore = "needs a target directory on a disk"]
+fn a_scan_requests_whole_leaves_ahead() {
+    const LEN: usize = 40_000;
+    let (_dir, path) = create(&revisions(0, 100, LEN));
+    let (_, bytes) = cold(&path, true, |db| {
+        let mut rows = 0;
+        let mut count = |_: &[u8], _: &[u8]| {
+            rows += 1;
+            rows < 20
+        };
+        let snapshot = db.btree_snapshot();
+        snapshot
+            .visit(KEY, &KeyRange::all(), Direction::Forward, &mut count)
+            .unwrap();
+    });
+    assert!(bytes > 28 * LEN as u64, "{bytes} bytes for 20 rows");
+}
