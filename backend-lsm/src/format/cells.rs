@@ -1,6 +1,6 @@
 //! The index of a part: where in the file to look for a key.
 //!
-//! A cell stands for neighbouring blocks of at most 6 KiB together, or for one larger block. Commits append cells while a log grows;
+//! A cell stands for neighbouring blocks of at most 4 KiB together, or for one larger block. Commits append cells while a log grows;
 //! what a closed file has of them is one block at its end, read when somebody looks for a key there first.
 //!
 //! # Layout
@@ -19,7 +19,7 @@ use crate::format::wire::{Reader, put_u32, put_u64};
 mod tests;
 
 /// The size limit for a cell of several blocks. A cold lookup reads one cell, and each cell needs memory.
-pub(crate) const CELL_BYTES: usize = 6 << 10;
+pub(crate) const CELL_BYTES: usize = 4 << 10;
 /// The encoded sizes of the prefix length, of a head or tail, and of a [`Spot`].
 pub(crate) const SKIP_BYTES: usize = 4;
 pub(crate) const WORD_BYTES: usize = 8;

@@ -47,7 +47,7 @@ fn an_index_beyond_the_memory_limit_is_verified_on_every_use() {
     let disk = SimFs::new();
     let db = open(&disk.shared(), "/db".as_ref(), options);
     db.set_row_cache_limit(0);
-    db.commit(&revisions(0, ROWS, 1300)).unwrap();
+    db.commit(&revisions(0, ROWS, 900)).unwrap();
     db.prepare_reopening();
     let (snapshot, log) = (db.snapshot().unwrap(), "/db/0000000000000001.log".as_ref());
     let failures = || {

@@ -20,10 +20,10 @@ fn cells(skip: usize, firsts: &[&str]) -> Cells {
 fn small_blocks_share_a_cell() {
     let mut cells = Cells::default();
     cells.push(b"a", spot(100, 1000, 0));
-    assert!(cells.absorb(spot(1100, 1000, 1)) && cells.absorb(spot(3000, 2000, 2)));
-    assert!(!cells.absorb(spot(5000, 2000, 3)), "it does not fit");
+    assert!(cells.absorb(spot(1100, 1000, 1)) && cells.absorb(spot(3000, 1000, 2)));
+    assert!(!cells.absorb(spot(4000, 1000, 3)), "it does not fit");
     assert!(!cells.absorb(spot(50_000, 10, 3)), "the gap is too large");
-    assert_eq!(cells.spots, [spot(100, 4900, 0)], "with what lies between");
+    assert_eq!(cells.spots, [spot(100, 3900, 0)], "with what lies between");
 }
 
 #[test]
