@@ -25,8 +25,10 @@ use window::Window;
 /// As many as the memory budget builds at once on the largest host, so that its first-come queue stays short.
 const LARGE_RESPONSES: u64 = 4;
 
-/// The capacity of the gate for cold reads, each of which occupies a thread. A large one weighs 2, and a small one 1.
-const DISK_READS: u64 = 32;
+/// The concurrent cold reads of each size, which occupy a thread each.
+const DISK_READS: u64 = 16;
+/// The most rows of each size of cold read. A read keeps its permit to the end, so it queues only behind similar ones.
+const DISK_READ_ROWS: [u64; 3] = [8, 128, u64::MAX];
 
 /// One member's queues and limits.
 #[derive(Debug)]
@@ -38,7 +40,7 @@ pub(crate) struct Admission {
     /// Held while the store is read.
     pub(crate) reads: Arc<Gate>,
     /// Held instead while a read waits for the disk, so that it delays no cached one.
-    pub(crate) disk_reads: Arc<Gate>,
+    disk_reads: [Arc<Gate>; DISK_READ_ROWS.len()],
     /// Held while a large response waits for memory and is built. Acquire it before the other gates.
     pub(crate) large_responses: Arc<Gate>,
     pub(crate) rates: RateLimits,
@@ -64,10 +66,15 @@ impl Admission {
                 .then(|| Window::new(Arc::clone(&writes), now)),
             writes,
             reads: gate(cores * READ_SLOT, READ_SLOT / 4),
-            disk_reads: gate(DISK_READS, 1),
+            disk_reads: DISK_READ_ROWS.map(|_| gate(DISK_READS, 0)),
             large_responses: gate(LARGE_RESPONSES * READ_SLOT, 0),
             rates: RateLimits::new(&config.limits.user_rate_limits),
             prefixes: PrefixQuotas::new(&config.limits.prefix_quotas),
         }
+    }
+
+    /// The gate for a cold read of this many rows.
+    pub(crate) fn disk_reads(&self, rows: u64) -> &Arc<Gate> {
+        &self.disk_reads[DISK_READ_ROWS.partition_point(|most| *most < rows)]
     }
 }

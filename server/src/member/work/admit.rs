@@ -13,8 +13,6 @@ use crate::member::core::Core;
 use crate::observe::load::Client;
 use crate::observe::metrics::Limit;
 
-const SMALL_DISK_READ_ROWS: u64 = 32;
-
 impl Work {
     /// Names the caller, and applies its rate limit.
     pub(crate) async fn enter(&mut self, client: Arc<Client>) -> Result<(), Status> {
@@ -108,11 +106,9 @@ impl Work {
     /// Waits until a read may use the disk. As with etcd, a slow disk fails it only if its client gives up.
     pub(crate) async fn admit_disk_read(&self) -> Result<Permit, Status> {
         let rows = self.demand.read_keys.max(1);
-        // A small read can use the express lane.
-        let weight = if rows <= SMALL_DISK_READ_ROWS { 1 } else { 2 };
         let mut rest = self.continuation();
         rest.request_bytes = self.request_bytes;
-        rest.pass(|core| &core.admission().disk_reads, weight, rows)
+        rest.pass(|core| core.admission().disk_reads(rows), 1, rows)
             .await
     }
 
@@ -124,7 +120,7 @@ impl Work {
 
     async fn pass(
         &mut self,
-        gate: fn(&Core) -> &Arc<Gate>,
+        gate: impl Fn(&Core) -> &Arc<Gate>,
         weight: u64,
         cost: u64,
     ) -> Result<Permit, Status> {
@@ -137,7 +133,7 @@ impl Work {
     /// Waits at a gate. Callers box this future, so that the future of a request that does not queue stays small.
     async fn queue(
         &mut self,
-        gate: fn(&Core) -> &Arc<Gate>,
+        gate: impl Fn(&Core) -> &Arc<Gate>,
         weight: u64,
         cost: u64,
     ) -> Result<Permit, Status> {

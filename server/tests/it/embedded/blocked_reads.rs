@@ -334,10 +334,10 @@ async fn a_cold_previous_value_delays_only_its_stream() {
 }
 
 #[tokio::test]
-async fn cold_lists_do_not_keep_a_small_cold_read_from_the_disk() {
-    const LISTS: usize = 6;
+async fn queued_cold_lists_do_not_keep_smaller_reads_from_the_disk() {
+    const ADMITTED: usize = 16;
     let fixture = Fixture::start();
-    for n in 0..40 {
+    for n in 0..200 {
         fixture
             .client
             .put(format!("/cold/{n}"), COLD)
@@ -352,14 +352,12 @@ async fn cold_lists_do_not_keep_a_small_cold_read_from_the_disk() {
             .unwrap()
     };
     let blocked = async {
-        let small = async {
-            fixture.until_waiting(LISTS).await;
-            list(3).await
+        let smaller = async {
+            fixture.until_waiting(ADMITTED).await;
+            tokio::join!(list(40), list(1))
         };
-        tokio::join!(
-            futures_util::future::join_all((0..LISTS).map(|_| list(0))),
-            small
-        )
+        let pages = (0..2 * ADMITTED).map(|_| list(500));
+        tokio::join!(futures_util::future::join_all(pages), smaller)
     };
-    Box::pin(fixture.while_blocked("lists", blocked, fixture.until_waiting(LISTS + 1))).await;
+    Box::pin(fixture.while_blocked("lists", blocked, fixture.until_waiting(ADMITTED + 2))).await;
 }
