@@ -136,7 +136,7 @@ impl WatchStream {
     /// receives an item.
     pub fn drain(&self, max_bytes: usize) -> Vec<WatchItem> {
         loop {
-            if let Some(load) = self.load_cached(max_bytes) {
+            for load in self.load_cached(max_bytes).into_iter().flatten() {
                 load();
             }
             let items = self.drain_loaded(max_bytes);
@@ -148,9 +148,12 @@ impl WatchStream {
     }
 
     /// The first half of [`drain`](Self::drain), for an event loop. If previous values must come from the disk, it
-    /// returns a function that loads them, which can run on another thread.
+    /// returns functions that each load a few of them, and can run on another thread. Run each before taking the next.
     #[doc(hidden)]
-    pub fn load_cached(&self, max_bytes: usize) -> Option<impl FnOnce() + Send + use<>> {
+    pub fn load_cached(
+        &self,
+        max_bytes: usize,
+    ) -> Option<impl Iterator<Item = impl FnOnce() + Send + use<>> + Send + use<>> {
         let unloaded = Some(self.queue.unloaded(max_bytes)).filter(|events| !events.is_empty())?;
         let backend = &self.core.backend;
         if let Some(Ok(_)) =
@@ -160,14 +163,17 @@ impl WatchStream {
         }
         // A view would keep the engine from reusing pages while the function waits for a thread.
         let (core, id) = (Arc::clone(&self.core), self.id);
-        Some(move || {
-            let view = core.backend.view();
-            // A compaction does not keep the rows of a stream that has closed.
-            let is_open = core.hub.registry.lock().has_stream(id);
-            if is_open {
-                event::load_or_fail(&view, &unloaded);
+        Some(event::steps(unloaded).map(move |events| {
+            let core = Arc::clone(&core);
+            move || {
+                let view = core.backend.view();
+                // A compaction does not keep the rows of a stream that has closed.
+                let is_open = core.hub.registry.lock().has_stream(id);
+                if is_open {
+                    event::load_or_fail(&view, &events);
+                }
             }
-        })
+        }))
     }
 
     /// The second half. It stops before an event whose previous value is not loaded.

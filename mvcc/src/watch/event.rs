@@ -2,6 +2,7 @@
 //!
 //! A previous value may be on disk, so an event names it at first, and [`load`] reads it later without holding a lock.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -15,6 +16,8 @@ use crate::schema::KEY;
 
 /// Previous values that are requested from the backend at once.
 const ROWS_AT_ONCE: usize = 256;
+/// Previous values that a stream loads before it lets another one use its thread.
+const ROWS_PER_STEP: usize = 32;
 
 /// One write of a transaction.
 #[derive(Clone, Debug)]
@@ -48,6 +51,8 @@ pub(super) struct LazyEvent {
     replaced: Replaced,
     /// `None` if the previous value is unreadable.
     loaded: OnceLock<Option<Bytes>>,
+    /// Whether a stream has begun to load it.
+    is_claimed: AtomicBool,
 }
 
 impl QueuedEvent {
@@ -87,6 +92,20 @@ impl LazyEvent {
     fn is_unloaded(&self) -> bool {
         self.loaded.get().is_none()
     }
+}
+
+/// Splits a stream's loads into short steps. Streams that share events divide them, so that their reads overlap. The last
+/// steps cover the events whose stream is slow or has closed.
+pub(super) fn steps(events: Vec<Arc<LazyEvent>>) -> impl Iterator<Item = Vec<Arc<LazyEvent>>> {
+    let own = events
+        .clone()
+        .into_iter()
+        .filter(|lazy| !lazy.is_claimed.swap(true, Ordering::Relaxed));
+    let mut missing = own.chain(events).filter(|lazy| lazy.is_unloaded());
+    std::iter::from_fn(move || {
+        let step: Vec<_> = missing.by_ref().take(ROWS_PER_STEP).collect();
+        (!step.is_empty()).then_some(step)
+    })
 }
 
 /// Reads the previous values that are still missing, and returns their size. `view` must be newer than the events.
@@ -159,6 +178,7 @@ impl<'a> SharedEvent<'a> {
                 plain: plain.clone(),
                 replaced,
                 loaded: OnceLock::new(),
+                is_claimed: AtomicBool::new(false),
             })
         });
         QueuedEvent::WithPrevious(Arc::clone(lazy))

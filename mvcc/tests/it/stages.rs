@@ -156,20 +156,45 @@ fn the_thread_delivers_each_event_once_beside_compactions() {
     assert_eq!(seen, expected);
 }
 
-#[test]
-fn a_load_that_outlives_its_stream_reports_no_corruption() {
-    // Without a memory map, every committed row counts as cold.
+/// Without a memory map, every committed row counts as cold.
+fn cold_store() -> Store {
     let (fs, options) = (
         varve_vfs::SimFs::new().shared(),
         varve_backend_btree::BtreeOptions::default(),
     );
     let engine = varve_backend_btree::BtreeEngine::open(fs, "/db", options).unwrap();
-    let store = open_on(Arc::new(engine), manual_options());
+    open_on(Arc::new(engine), manual_options())
+}
+
+#[test]
+fn streams_divide_their_loads_and_finish_those_of_a_closed_one() {
+    let store = cold_store();
+    put(&store, "k", "2");
+    let (closing, staying) = (watch(&store), watch(&store));
+    let last = (0..16).map(|_| apply_batch(&store)).last().unwrap();
+    store.backend().force_commit().unwrap();
+    store.step_watchers();
+    let mut loads = closing.load_cached(usize::MAX).unwrap();
+    let abandoned = loads.next().unwrap();
+    loads.next().unwrap()();
+    drop((abandoned, loads, closing));
+
+    let mut loads = staying.load_cached(usize::MAX).unwrap();
+    loads.next().unwrap()();
+    assert!(staying.drain_loaded(usize::MAX).is_empty());
+    assert_eq!(loads.map(|load| load()).count(), 8);
+    assert!(staying.load_cached(usize::MAX).is_none());
+    assert_eq!(received(&staying), Vec::from_iter(3..=last));
+}
+
+#[test]
+fn a_load_that_outlives_its_stream_reports_no_corruption() {
+    let store = cold_store();
     let stream = watch(&store);
     apply_batch(&store);
     store.backend().force_commit().unwrap();
     store.step_watchers();
-    let load = stream.load_cached(usize::MAX).unwrap();
+    let load = stream.load_cached(usize::MAX).unwrap().next().unwrap();
     drop(stream);
     compact_fully(&store, store.revision());
     load();

@@ -231,9 +231,7 @@ impl Session<'_> {
 
     async fn create(&mut self, creation: Creation) -> Result<(), Status> {
         // The client would apply an earlier progress response to the new watcher too, ahead of its past events.
-        if std::mem::take(&mut self.progress_queued) {
-            self.drain_queued().await?;
-        }
+        self.send_queued_progress().await?;
         let answer = match self.add_watcher(creation) {
             Ok((watch_id, revision)) => Answer {
                 watch_id,
@@ -284,10 +282,13 @@ impl Session<'_> {
     }
 
     async fn cancel(&mut self, id: i64) -> Result<(), Status> {
-        if self.watchers.remove(&id).is_none() {
+        if !self.watchers.contains_key(&id) {
             return Ok(());
         }
         self.stream.cancel(id);
+        // An earlier progress response also covers this watcher, so the events before it cannot be dropped.
+        self.send_queued_progress().await?;
+        self.watchers.remove(&id);
         // What is still queued for it must not be taken for a later watcher's of the same id.
         self.drain_queued().await?;
         let answer = Answer {
@@ -312,6 +313,14 @@ impl Session<'_> {
         }
     }
 
+    /// Sends a queued progress response for the whole stream. Call it before changing the set of watchers.
+    async fn send_queued_progress(&mut self) -> Result<(), Status> {
+        if std::mem::take(&mut self.progress_queued) {
+            self.drain_queued().await?;
+        }
+        Ok(())
+    }
+
     /// Sends the items that are queued now. Watchers may refill the queue, so this does not wait for it to be empty.
     async fn drain_queued(&mut self) -> Result<(), Status> {
         for _ in 0..self.monitor.queued_bytes().div_ceil(DRAIN_BYTES) {
@@ -323,9 +332,11 @@ impl Session<'_> {
     /// Sends queued items, up to [`DRAIN_BYTES`]. Returns how many revisions had events.
     async fn drain(&mut self, now: Instant) -> Result<usize, Status> {
         let (mut revisions, mut newest) = (0, 0);
-        if let Some(load) = self.stream.load_cached(DRAIN_BYTES) {
+        if let Some(loads) = self.stream.load_cached(DRAIN_BYTES) {
             crate::runtime::simulate_disk_wait().await;
-            self.core.disk().offload(load).await?;
+            for load in loads {
+                self.core.disk().offload(load).await?;
+            }
         }
         for item in self.stream.drain_loaded(DRAIN_BYTES) {
             match item {

@@ -425,6 +425,35 @@ fn progress_precedes_a_watcher_that_is_created_after_the_request() {
 }
 
 #[test]
+fn progress_does_not_pass_the_events_of_a_watcher_that_is_being_cancelled() {
+    with_server(&[], async |client| {
+        let value = "v".repeat(100_000);
+        for _ in 0..10 {
+            let mut stream = Stream::open(client);
+            let mut seen = revision(stream.create(prefix("k")).await.header);
+            // More than the client's window, so that events are still queued.
+            for _ in 0..40 {
+                client.put("k", &value).await;
+            }
+            stream
+                .ask(RequestUnion::ProgressRequest(WatchProgressRequest {}))
+                .await;
+            stream.cancel(0).await;
+            client.put("elsewhere", "").await;
+            loop {
+                let response = stream.next().await;
+                match response.events.last() {
+                    _ if response.canceled => break,
+                    Some(event) => seen = event.kv.as_ref().unwrap().mod_revision,
+                    // The other key has one more revision.
+                    None => assert!(revision(response.header) <= seen + 1, "{seen} {response:?}"),
+                }
+            }
+        }
+    });
+}
+
+#[test]
 fn idle_watchers_that_asked_for_it_hear_of_progress() {
     let flag = "--experimental-watch-progress-notify-interval=300ms";
     with_server(&[flag], async |client| {
