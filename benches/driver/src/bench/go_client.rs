@@ -59,15 +59,17 @@ pub(super) fn run(args: &Args) -> Result<()> {
         let pairs = paired(args.get("--rounds")?, |side| trial(side, &name))?;
         let runs: Vec<_> = pairs.iter().map(|p| p.each_ref().map(metrics)).collect();
         table.compare(&name, &runs)?;
-        let per_request =
-            |[_, b]: &[Value; 2]| number(&b["apply_cpu"]) * 1e6 / number(&b["requests"]);
-        let applying = median(pairs.iter().map(per_request));
-        if name == "guarded" && applying.is_finite() {
-            let micros = figure(applying);
-            notes.push(format!(
-                "The apply thread of {}'s leader used {micros} us per guarded update.",
-                b.name
-            ));
+        for (side, server) in [&a, &b].into_iter().enumerate() {
+            let per_request =
+                |run: &Value| number(&run["apply_cpu"]) * 1e6 / number(&run["requests"]);
+            let applying = median(pairs.iter().map(|pair| per_request(&pair[side])));
+            if name == "guarded" && applying.is_finite() {
+                let micros = figure(applying);
+                notes.push(format!(
+                    "The apply thread of {}'s leader used {micros} us per guarded update.",
+                    server.name
+                ));
+            }
         }
     }
     println!("\n{}", notes.join("\n"));
