@@ -9,7 +9,7 @@
 //! between leaves a database without its log, with which no member starts.
 use std::collections::BTreeSet;
 use std::io::ErrorKind;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 
 use bytes::Bytes;
 #[cfg(unix)]
@@ -67,18 +67,24 @@ impl MemberPlace {
         Self { data_dir, wal_dir }
     }
 
+    fn resolved_wal(&self, fs: &DynFs) -> Option<PathBuf> {
+        self.wal_dir.as_ref().map(|wal| resolve(fs, wal))
+    }
+
     /// The WAL's path relative to the data directory, if it is inside, however the two are spelled.
     fn inner_wal(&self, fs: &DynFs) -> Option<PathBuf> {
-        let Some(wal) = &self.wal_dir else {
+        let Some(wal) = self.resolved_wal(fs) else {
             return Some(Path::new(MEMBER).join(WAL));
         };
-        let wal = resolve(fs, wal);
         let inner = wal.strip_prefix(resolve(fs, &self.data_dir));
         inner.ok().map(Path::to_owned)
     }
 
-    /// The entry that staging a WAL outside `member` adds to the data directory.
+    /// The entry that an interrupted restore may have added to the data directory, for a WAL outside `member`.
     fn staged_wal_entry(&self, fs: &DynFs) -> Option<String> {
+        if !fs.exists(&self.data_dir.join(STAGED)).unwrap_or(false) {
+            return None;
+        }
         let wal = self.inner_wal(fs).filter(|wal| !wal.starts_with(MEMBER))?;
         let first = wal.iter().next()?.to_str()?;
         Some(if wal == Path::new(first) {
@@ -121,8 +127,13 @@ impl MemberPlace {
                 return Err(StartError::Other(what));
             }
         }
-        match &self.wal_dir {
-            Some(wal) if exists(wal)? => {
+        let is_reserved = |wal: PathBuf| Path::new(MEMBER).join(SNAP).starts_with(wal);
+        match self.wal_dir.as_ref().zip(self.resolved_wal(fs)) {
+            Some((wal, _)) if self.inner_wal(fs).is_some_and(is_reserved) => {
+                let what = format!("wal-dir \"{}\" would contain the database", wal.display());
+                Err(StartError::Other(what))
+            }
+            Some((wal, resolved)) if fs.exists(&resolved).map_err(unusable(wal))? => {
                 let what = format!("wal-dir \"{}\" exists", wal.display());
                 Err(StartError::Other(what))
             }
@@ -212,9 +223,14 @@ pub(super) fn create_with<T, E: From<StartError>>(
         .as_ref()
         .and_then(|wal| wal.strip_prefix(MEMBER).ok());
     // One rename places the member together with a WAL inside it.
-    let separate_wal = place.wal_dir.as_ref().filter(|_| in_member.is_none());
-    let staged_wal = match separate_wal {
-        Some(wal) => stage(wal)?,
+    let separate_wal = place.resolved_wal(fs).filter(|_| in_member.is_none());
+    let staged_wal = match &separate_wal {
+        Some(wal) => {
+            // Only the staged member shows that a staged WAL is a leftover.
+            fs.sync_dir(&place.data_dir)
+                .map_err(unusable(&place.data_dir))?;
+            stage(wal)?
+        }
         None => staged.join(in_member.unwrap_or(WAL.as_ref())),
     };
     let mut guards_start = false;
@@ -236,7 +252,7 @@ pub(super) fn create_with<T, E: From<StartError>>(
             fs.remove_dir_all(&member).map_err(unusable(&member))?;
         }
         durable::place_dir(&**fs, &staged, &member).map_err(unusable(&member))?;
-        if let Some(wal) = separate_wal {
+        if let Some(wal) = &separate_wal {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
         }
         Ok(output)
@@ -253,16 +269,20 @@ pub(super) fn create_with<T, E: From<StartError>>(
     made
 }
 
-/// Makes a path of the real file system absolute, and resolves the links in the part that exists.
+/// Makes a path of the real file system absolute, and resolves its links and `..`. It need not exist.
 fn resolve(fs: &DynFs, path: &Path) -> PathBuf {
-    let Some(path) = fs.working_dir().map(|dir| dir.join(path)) else {
+    let Some(mut resolved) = fs.working_dir() else {
         return path.to_owned();
     };
-    let resolved = path.ancestors().find_map(|existing| {
-        let rest = path.strip_prefix(existing).ok()?;
-        Some(existing.canonicalize().ok()?.join(rest))
-    });
-    resolved.unwrap_or(path)
+    for component in path.components() {
+        if component == Component::ParentDir {
+            resolved.pop();
+        } else {
+            resolved.push(component);
+            resolved = resolved.canonicalize().unwrap_or(resolved);
+        }
+    }
+    resolved
 }
 
 fn is_link_or_mount(dir: &Path) -> bool {

@@ -157,7 +157,30 @@ fn a_wal_inside_the_data_directory_is_recognized_under_another_path() {
         inner(link.join("new"), dir.path().join("new/member/wal")),
         default
     );
+    assert_eq!(
+        inner("new".into(), "x/../new/member/../member/wal".into()),
+        default
+    );
     assert_eq!(inner("new".into(), "newer/member/wal".into()), None);
+    assert_eq!(inner("new".into(), "new/member/../../wal".into()), None);
+}
+
+#[test]
+fn an_inner_wal_takes_neither_a_users_files_nor_the_databases_place() {
+    for (existing, wal, error) in [
+        ("/data/tmp.wal/mine", "/data/wal", "not empty"),
+        ("/data/wals/mine", "/data/wals/a", "not empty"),
+        ("/data", "/data/member", "would contain the database"),
+        ("/data", "/data/member/snap", "would contain the database"),
+    ] {
+        let fs = disk();
+        fs.shared()
+            .create_dir_all(existing.as_ref(), 0o700)
+            .unwrap();
+        let refused = restore(&fs, Some(wal)).unwrap_err().to_string();
+        assert!(refused.contains(error), "{wal}: {refused}");
+        assert!(fs.shared().exists(existing.as_ref()).unwrap());
+    }
 }
 
 #[test]
