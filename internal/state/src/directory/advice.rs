@@ -123,8 +123,8 @@ pub const AWAIT_QUORUM: &str = concat!(
 pub const UNCONFIRMED_BOOTSTRAP: &str = concat!(
     if_unmounted!(),
     "The other members have no quorum: start them. With --auto-rejoin, a new cluster needs all of its members, because one that \
-     is down could have data. To create an empty cluster without it, start the empty members once with --auto-rejoin=false, and \
-     with an --initial-cluster-token that no earlier cluster had. ",
+     is down could have data. To create an empty cluster without it, start the empty members once with --auto-rejoin=false. If an \
+     earlier cluster had these members, first change --initial-cluster-token permanently on all of them, also on those that are down. ",
     if_quorum_is_lost!()
 );
 pub const QUORUM_IS_BEHIND: &str = concat!(
