@@ -227,6 +227,8 @@ fn start_once(
         network.client.clone(),
         runtime.clone(),
         known_members,
+        Arc::clone(&repair.fs),
+        repair.dir.clone(),
     );
     let surroundings = Surroundings {
         links: Arc::new(peers.clone()),

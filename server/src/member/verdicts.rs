@@ -12,6 +12,9 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::runtime::Handle;
 use varve_raftnode::membership::Cluster;
 use varve_state::apply::conf_change::{Verdicts, learner_count};
+use varve_state::directory::layout::DataDir;
+use varve_state::directory::side_file::{Contents, SideFile};
+use varve_vfs::DynFs;
 
 use super::remote;
 use crate::config::Config;
@@ -35,6 +38,8 @@ pub(crate) struct PeerVerdicts {
     own_limit: usize,
     /// The index of the last entry that was rejected.
     last_rejected: Cell<Option<u64>>,
+    fs: DynFs,
+    dir: DataDir,
 }
 
 impl PeerVerdicts {
@@ -43,6 +48,8 @@ impl PeerVerdicts {
         client: PeerClient,
         runtime: Handle,
         known_members: BTreeSet<u64>,
+        fs: DynFs,
+        dir: DataDir,
     ) -> Self {
         let initial = config.initial_cluster.members("").unwrap_or_default();
         let others = initial
@@ -58,6 +65,16 @@ impl PeerVerdicts {
             server_version: config.compat.server_version(),
             own_limit: config.max_learners,
             last_rejected: Cell::default(),
+            fs,
+            dir,
+        }
+    }
+
+    /// A rejection can be a guess, and the database does not record it. The file's policy logs any failure.
+    fn record_rejection(&self, id: u64) {
+        let mut rejected = self.rejected();
+        if rejected.insert(id) {
+            drop(SideFile::REJECTED_LEARNERS.write(&self.fs, &self.dir, &rejected));
         }
     }
 
@@ -118,17 +135,9 @@ impl PeerVerdicts {
     /// `added_at` is the index of the entry that adds it as a learner, if that entry is being decided.
     fn ask(&self, id: u64, cluster: &Cluster, added_at: Option<u64>) -> Option<bool> {
         let others = cluster.members().filter(|m| m.id != cluster.local_id);
-        let urls = others.flat_map(|member| &member.peer_urls);
-        self.ask_at(urls.chain(&self.initial_urls), id, cluster, added_at)
-    }
-
-    fn ask_at<'a>(
-        &self,
-        urls: impl Iterator<Item = &'a String>,
-        id: u64,
-        cluster: &Cluster,
-        added_at: Option<u64>,
-    ) -> Option<bool> {
+        let urls = others
+            .flat_map(|member| &member.peer_urls)
+            .chain(&self.initial_urls);
         let urls: BTreeSet<_> = urls.filter(|url| !self.own_urls.contains(url)).collect();
         let query = |url: &String| Query {
             client: self.client.clone(),
@@ -163,7 +172,15 @@ impl Verdicts for PeerVerdicts {
                 .ask(id, cluster, Some(index))
                 .unwrap_or_else(|| self.fall_back(VerdictRequest { index, id }, cluster));
         self.last_rejected.set((!accepted).then_some(index));
+        if !accepted {
+            self.record_rejection(id);
+        }
         accepted
+    }
+
+    fn rejected(&self) -> BTreeSet<u64> {
+        let contents = SideFile::REJECTED_LEARNERS.read(&self.fs, &self.dir);
+        contents.ok().and_then(Contents::found).unwrap_or_default()
     }
 
     fn is_no_longer_learner(&self, id: u64, cluster: &Cluster) -> bool {
@@ -172,14 +189,6 @@ impl Verdicts for PeerVerdicts {
 
     fn was_missed(&self, id: u64, cluster: &Cluster) -> bool {
         self.ask(id, cluster, None) == Some(true)
-    }
-
-    fn is_known_to_a_member(&self, id: u64, cluster: &Cluster) -> bool {
-        let started = cluster
-            .members()
-            .filter(|member| member.id != cluster.local_id && !member.name.is_empty());
-        let urls = started.flat_map(|member| &member.peer_urls);
-        self.ask_at(urls, id, cluster, None) == Some(true)
     }
 }
 
@@ -271,6 +280,7 @@ impl Query {
 #[cfg(test)]
 mod tests {
     use varve_raftnode::PeerTimings;
+    use varve_vfs::{CrashRule, SimFs};
 
     use super::*;
 
@@ -302,9 +312,13 @@ mod tests {
         url
     }
 
-    fn verdicts(runtime: &tokio::runtime::Runtime) -> PeerVerdicts {
+    fn verdicts(runtime: &tokio::runtime::Runtime, disk: &SimFs) -> PeerVerdicts {
+        let (fs, dir) = (disk.shared(), DataDir::new("/data".as_ref(), None));
+        varve_vfs::durable::create_dir_all(&*fs, &dir.member(), 0o700).unwrap();
         let client = varve_raftnode::PeerClient::new(None, PeerTimings::new(TIMEOUT));
         PeerVerdicts {
+            fs,
+            dir,
             client: PeerClient::new(client),
             runtime: runtime.handle().clone(),
             known_members: BTreeSet::new(),
@@ -317,25 +331,21 @@ mod tests {
     }
 
     #[test]
-    fn only_a_started_member_vouches_for_an_unknown_one() {
-        let runtime = tokio::runtime::Runtime::new().unwrap();
-        let (verdicts, mut cluster) = (verdicts(&runtime), Cluster::new(1, 1));
-        let member = |id, name: &str| varve_raftnode::membership::Member {
-            id,
-            name: name.into(),
-            peer_urls: vec![peer()],
-            ..Default::default()
-        };
-        cluster.restore_member(member(3, ""));
-        assert!(!verdicts.is_known_to_a_member(2, &cluster));
-        cluster.restore_member(member(4, "started"));
-        assert!(verdicts.is_known_to_a_member(2, &cluster));
+    fn a_rejection_is_remembered_after_a_power_cut() {
+        let (runtime, disk) = (tokio::runtime::Runtime::new().unwrap(), SimFs::new());
+        let (first, cluster) = (verdicts(&runtime, &disk), Cluster::new(1, 1));
+        assert!(first.was_accepted(4, 2, &cluster));
+        assert!(!first.was_accepted(5, 10, &cluster));
+        for rule in CrashRule::ALL {
+            let restarted = verdicts(&runtime, &disk.crash_image(rule, 0));
+            assert_eq!(restarted.rejected(), BTreeSet::from([10]), "{rule:?}");
+        }
     }
 
     #[test]
     fn a_peers_rejection_also_applies_to_the_next_entry() {
         let runtime = tokio::runtime::Runtime::new().unwrap();
-        let (verdicts, cluster) = (verdicts(&runtime), Cluster::new(1, 1));
+        let (verdicts, cluster) = (verdicts(&runtime, &SimFs::new()), Cluster::new(1, 1));
         assert!(!verdicts.was_accepted(5, 10, &cluster));
         assert!(!verdicts.was_accepted(6, 11, &cluster));
     }

@@ -22,7 +22,7 @@ fn only_an_unreadable_finding_blocks_a_start() {
         symlink(name, path(name)).unwrap();
     };
     let (others, findings) = (
-        ["identity", "joined-version", "join"],
+        ["identity", "joined-version", "join", "rejected-learners"],
         ["log-check", "repair"],
     );
     for name in others.into_iter().chain(findings) {

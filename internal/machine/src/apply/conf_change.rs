@@ -2,6 +2,8 @@
 //!
 //! etcd checks each member's own `--max-learners` when it applies a change. Varve's proposer writes the limit into the
 //! entry instead, as a JSON field that etcd ignores, so the verdict follows from the log.
+use std::collections::BTreeSet;
+
 use varve_proto::prost::{DecodeError, Message as _};
 use varve_proto::raftpb::{ConfChange, ConfChangeType, ConfState, Entry, EntryType};
 use varve_proto::rpc::{RpcError, Status};
@@ -14,6 +16,11 @@ pub trait Verdicts: Send {
     /// Whether the entry at `index` added the learner `id` to `cluster`. It may block.
     fn was_accepted(&self, index: u64, id: u64, cluster: &Cluster) -> bool;
 
+    /// The learners that [`was_accepted`](Self::was_accepted) has rejected in earlier runs.
+    fn rejected(&self) -> BTreeSet<u64> {
+        BTreeSet::new()
+    }
+
     /// Whether another member proves that `id`, a learner in `cluster`, has become a voter or has been removed.
     fn is_no_longer_learner(&self, _id: u64, _cluster: &Cluster) -> bool {
         false
@@ -21,12 +28,6 @@ pub trait Verdicts: Send {
 
     /// Whether another member proves that `id` has been a member, although `cluster` has no record of it.
     fn was_missed(&self, _id: u64, _cluster: &Cluster) -> bool {
-        false
-    }
-
-    /// Like [`was_missed`](Self::was_missed), but only a member that has run in `cluster` counts. After a forced start, any
-    /// other address can still belong to the old cluster.
-    fn is_known_to_a_member(&self, _id: u64, _cluster: &Cluster) -> bool {
         false
     }
 }

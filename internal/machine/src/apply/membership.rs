@@ -250,21 +250,15 @@ impl Applier {
     /// A member publishes its attributes after the entry that adds it, so an unknown one means that two histories were
     /// joined. etcd stops here too. An offline replay has no local member, and may lack the member list.
     ///
-    /// Unlike etcd, this member may have rejected the addition on a guess, in this run or in any earlier one. Its own
-    /// peers then know the publisher.
+    /// Only this member's own records can excuse the publisher, because any peer could belong to the other history.
     fn check_publisher(&self, entry: &Entry, id: u64) -> Result<(), Fatal> {
-        let cluster = self.parts.cluster.read().clone();
+        let cluster = self.parts.cluster.read();
         let is_member = cluster.member(cluster.local_id).is_some();
-        let is_known = || {
-            has_listed(&cluster, id)
-                || self.rejected_learners.contains(&id)
-                || self.parts.verdicts.is_known_to_a_member(id, &cluster)
-        };
-        if is_member && self.is_new(entry.index) && !is_known() {
+        let is_known = has_listed(&cluster, id) || self.rejected_learners.contains(&id);
+        if is_member && self.is_new(entry.index) && !is_known {
             return Err(format!(
                 "entry {} updates the unknown member {id:x}, so this member's history differs from its leader's. If it was \
-                 forced or restored, stop the old members, keep a copy of this directory and restore it. Otherwise, start it again \
-                 while its peers run, and replace it if that fails",
+                 forced or restored, stop the old members, keep a copy of this directory and restore it. Otherwise, replace it",
                 entry.index
             )
             .into());

@@ -77,7 +77,7 @@ pub struct Applier {
     pub rows_are_authoritative: bool,
     /// Changes that make the learners of a received Raft configuration equal to the member list's.
     pub(super) learner_corrections: Vec<ConfChangeSingle>,
-    /// The learners that this run has rejected. A verdict can be a guess, so the peers may list them.
+    /// The learners that this member has rejected. A verdict can be a guess, so the peers may list them.
     pub(super) rejected_learners: BTreeSet<u64>,
     /// The last applied entry.
     pub applied: u64,
@@ -115,6 +115,7 @@ impl Applier {
         let mut applier = Self {
             trail: Trail::new(stored, membership.cluster.cluster_id, is_empty),
             applied: parts.durable_index,
+            rejected_learners: parts.verdicts.rejected(),
             parts,
             local,
             replayed_changes: BTreeMap::new(),
@@ -122,7 +123,6 @@ impl Applier {
             learner_corrections: Vec::new(),
             snapshot_wanted: false,
             incompatible_until: 0,
-            rejected_learners: BTreeSet::new(),
             last_v2_request: 0,
             snapshot_from: 0,
             index_apart: Cell::default(),

@@ -35,11 +35,12 @@ pub const QUARANTINE: &str = "corrupt";
 const IDENTITY: &str = "identity";
 const JOIN: &str = "join";
 const JOINED_VERSION: &str = "joined-version";
+const REJECTED_LEARNERS: &str = "rejected-learners";
 const LOG_CHECK: &str = "log-check";
 pub const PROMOTION_RECEIPT: &str = "promotion";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
-pub const MEMBER_ENTRIES: [&str; 12] = [
+pub const MEMBER_ENTRIES: [&str; 13] = [
     WAL,
     SNAP,
     REPAIR_JOURNAL,
@@ -47,6 +48,7 @@ pub const MEMBER_ENTRIES: [&str; 12] = [
     IDENTITY,
     JOIN,
     JOINED_VERSION,
+    REJECTED_LEARNERS,
     LOG_CHECK,
     PROMOTION_RECEIPT,
     TIMES,
@@ -142,6 +144,11 @@ impl DataDir {
     /// Holds the version of the cluster that the member joined.
     pub fn joined_version(&self) -> PathBuf {
         self.member().join(JOINED_VERSION)
+    }
+
+    /// Lists the learners that this member has rejected, and that its peers may have accepted.
+    pub fn rejected_learners(&self) -> PathBuf {
+        self.member().join(REJECTED_LEARNERS)
     }
 
     /// Records a pending comparison of the WAL with the leader's.

@@ -22,7 +22,7 @@ pub struct SideFile {
 
 #[derive(Clone, Copy, Debug)]
 enum Policy {
-    /// The member can learn the contents again. Every failure is only a warning.
+    /// The member can learn the contents again, or run without them. Every failure is only a warning.
     Derived,
     /// An I/O error could hide or lose a finding, so it is returned. Corrupt contents are only a warning, because the
     /// member can detect the problem again. `without` is the consequence of deleting the file.
@@ -56,6 +56,10 @@ impl SideFile {
     };
     pub const JOINED_VERSION: Self = Self {
         path: DataDir::joined_version,
+        policy: Policy::Derived,
+    };
+    pub const REJECTED_LEARNERS: Self = Self {
+        path: DataDir::rejected_learners,
         policy: Policy::Derived,
     };
     pub const JOIN: Self = Self {
