@@ -110,7 +110,7 @@ impl<'a> Cursor<'a> {
             self.prefetched = self.moves.min(BATCH_PAGES);
             match direction {
                 Direction::Forward => {
-                    parent.load_children_like(&node, (index + 1..).take(self.prefetched))
+                    parent.load_children_like(&node, (index + 1..).take(self.prefetched));
                 }
                 Direction::Backward => {
                     parent.load_children_like(&node, (0..*index).rev().take(self.prefetched));

@@ -255,6 +255,12 @@ pub(super) fn create_with<T, E: From<StartError>>(
         if let Some(wal) = &separate_wal {
             durable::place_dir(&**fs, &staged_wal, wal).map_err(unusable(wal))?;
         }
+        // The server opens the path as it was written, which can pass through a missing directory before `..`.
+        if let Some(wal) = &place.wal_dir
+            && wal.components().any(|part| part == Component::ParentDir)
+        {
+            fs.create_dir_all(wal, DIR_MODE).map_err(unusable(wal))?;
+        }
         Ok(output)
     })();
     if made.is_err() && !guards_start {

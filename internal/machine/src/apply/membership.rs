@@ -254,8 +254,10 @@ impl Applier {
     fn check_publisher(&self, entry: &Entry, id: u64) -> Result<(), Fatal> {
         let cluster = self.parts.cluster.read();
         let is_member = cluster.member(cluster.local_id).is_some();
-        let is_known = has_listed(&cluster, id) || self.rejected_learners.contains(&id);
-        if is_member && self.is_new(entry.index) && !is_known {
+        if !is_member || !self.is_new(entry.index) || has_listed(&cluster, id) {
+            return Ok(());
+        }
+        if !self.rejected_learners.contains(&id) {
             return Err(format!(
                 "entry {} updates the unknown member {id:x}, so this member's history differs from its leader's. If it was \
                  forced or restored, stop the old members, keep a copy of this directory and restore it. Otherwise, replace it",
@@ -263,6 +265,11 @@ impl Applier {
             )
             .into());
         }
+        tracing::error!(
+            index = entry.index,
+            member_id = %format_args!("{id:x}"),
+            "this member has rejected a learner that its peers have added, and etcd could not run on its data; replace this member"
+        );
         Ok(())
     }
 
