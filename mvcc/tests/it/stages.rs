@@ -171,7 +171,9 @@ fn streams_divide_their_loads_and_finish_those_of_a_closed_one() {
     let store = cold_store();
     put(&store, "k", "2");
     let (closing, staying) = (watch(&store), watch(&store));
-    let last = (0..16).map(|_| apply_batch(&store)).last().unwrap();
+    for _ in 0..16 {
+        apply_batch(&store);
+    }
     store.backend().force_commit().unwrap();
     store.step_watchers();
     let mut loads = closing.load_cached(usize::MAX).unwrap();
@@ -184,7 +186,8 @@ fn streams_divide_their_loads_and_finish_those_of_a_closed_one() {
     assert!(staying.drain_loaded(usize::MAX).is_empty());
     assert_eq!(loads.map(|load| load()).count(), 8);
     assert!(staying.load_cached(usize::MAX).is_none());
-    assert_eq!(received(&staying), Vec::from_iter(3..=last));
+    let expected: Vec<_> = (3..=store.revision()).collect();
+    assert_eq!(received(&staying), expected);
 }
 
 #[test]
