@@ -3,6 +3,8 @@
 //! A locator has a row's page, its offset and length there, and a checksum. The checksum covers the key, the value, the
 //! bucket and the page's generation. If the page belongs to the snapshot and the checksum matches, the row is current and
 //! intact. In any other case the caller searches the tree, which also reports corruption.
+//!
+//! Locators are not stored, and rows of 64 KiB or more get none.
 use varve_backend::{Bucket, Locator};
 
 use crate::generations::Generations;

@@ -7,6 +7,14 @@
 //! 1. Bytes below [`len`](DataFile::len) never change: files are only appended to, and a log is cut only behind
 //!    what was ever shown. What a slice or a `Bytes` borrows is therefore constant (docs/UNSAFE.md).
 //! 2. Nothing behind that length is read.
+//!
+//! # Why a slice of the map is sound
+//!
+//! | Safety requirement | Why it holds |
+//! |---|---|
+//! | (a) The range stays mapped | Slices borrow from `DataFile` (`file.rs`), and returned `Bytes` hold an `Arc` of it. A deleted file exists as long as its mapping. |
+//! | (b) The range is backed by the file | `DataFile::mapped` checks the durable length. A log is truncated only beyond that length, when it is sealed (`seal` in `keeper.rs`) or an incomplete commit is removed (`repair` in `engine/open.rs`, `Appender::truncate`). Recovery reads a log's trailing hole without the map (`ZeroTail` in `log.rs`). |
+//! | (c) The bytes do not change | Commits write beyond the durable length, which advances after the sync. Sealed files are opened read-only, including by checkpoints that share them. |
 use std::fmt::{Debug, Display};
 use std::ops::{Deref, Range};
 use std::path::{Path, PathBuf};

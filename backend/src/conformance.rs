@@ -2,6 +2,51 @@
 //!
 //! An engine's crate implements [`TestBed`] and calls [`run_all`] from one of its tests. Each guarantee
 //! in the crate documentation has one test, and a failure panics with the guarantee's name.
+//!
+//! ```toml
+//! [dev-dependencies]
+//! varve-backend = { path = "../varve/backend", features = ["conformance"] }
+//! ```
+//!
+//! ```rust
+//! use std::sync::Arc;
+//!
+//! use varve_backend::conformance::{TestBed, run_all};
+//! use varve_backend::{Engine, Error, MemoryEngine};
+//!
+//! /// The fixture for one guarantee. A persistent engine would store its path here.
+//! #[derive(Default)]
+//! struct Bed {
+//!     engine: Arc<MemoryEngine>,
+//! }
+//!
+//! impl TestBed for Bed {
+//!     /// Opens the same store each time, empty at first.
+//!     fn open(&mut self) -> Arc<dyn Engine> {
+//!         self.engine.clone()
+//!     }
+//!
+//!     fn is_persistent(&self) -> bool {
+//!         false
+//!     }
+//!
+//!     /// Discards unsynced data and, if possible, leaves a torn write.
+//!     fn lose_power(&mut self) {}
+//!
+//!     /// Injects one storage failure.
+//!     fn break_next_commit(&mut self, _: &Arc<dyn Engine>) {
+//!         self.engine.fail_next_commit(Error::invalid("broken on purpose"));
+//!     }
+//!
+//!     /// Opens an exported image, if the engine has bbolt's format.
+//!     fn import(&mut self, _: Vec<u8>) -> Option<Arc<dyn Engine>> {
+//!         None
+//!     }
+//! }
+//!
+//! // Call this from one of your tests.
+//! run_all(|| Box::new(Bed::default()));
+//! ```
 #![expect(
     clippy::unwrap_used,
     reason = "a test suite: a failed step is a failed test"

@@ -1,5 +1,4 @@
-// The README's second example needs the `conformance` feature.
-#![cfg_attr(any(not(doctest), feature = "conformance"), doc = include_str!("../README.md"))]
+#![doc = include_str!("../README.md")]
 //!
 //! # Engine contract
 //!

@@ -37,6 +37,105 @@ fn malformation(message: &Message) -> Option<&'static str> {
 }
 
 /// A handle on a running member; clones share it.
+///
+/// You open the data directory and implement `StateMachine`. A state machine that persists itself reports its last entry in
+/// `StateMachine::durable_index`, which documents the rules for a restart. `NodeConfig::catch_up_entries` describes when a
+/// lagging follower gets a snapshot.
+///
+/// ```rust,no_run
+/// use std::path::Path;
+/// use std::sync::Arc;
+/// use std::sync::mpsc::{Sender, channel};
+/// use std::time::SystemTime;
+///
+/// use varve_raftnode::proto::raftpb::{Entry, Snapshot};
+/// use varve_raftnode::raft::decode_conf_change;
+/// use varve_raftnode::membership::{Member, cluster_id};
+/// use varve_raftnode::{
+///     Fatal, NoPeers, Node, NodeConfig, Observer, PendingSnapshot, Reconfigure, StateExport,
+///     StateMachine,
+/// };
+/// use varve_raftnode::vfs::{RealFs, durable};
+/// use varve_raftnode::wal::WalOptions;
+///
+/// /// The replicated state: all proposals, concatenated.
+/// struct Text {
+///     text: String,
+///     updates: Sender<String>,
+/// }
+///
+/// impl StateMachine for Text {
+///     fn apply(&mut self, entries: &[Entry], raft: &mut dyn Reconfigure) -> Result<(), Fatal> {
+///         for entry in entries {
+///             if let Some(change) = decode_conf_change(entry)? {
+///                 raft.apply_conf_change(entry.index, change)?;
+///             } else if let Some(data) = entry.data.as_ref().filter(|data| !data.is_empty()) {
+///                 self.text += std::str::from_utf8(data)?;
+///                 self.updates.send(self.text.clone())?;
+///             }
+///         }
+///         Ok(())
+///     }
+///
+///     /// The state is in memory only. At startup the node rebuilds it from the snapshot and the WAL.
+///     fn durable_index(&self) -> u64 {
+///         0
+///     }
+///
+///     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {
+///         Ok(PendingSnapshot::whole(self.text.clone()))
+///     }
+///
+///     fn restore(&mut self, snapshot: &Snapshot, _: &Path) -> Result<(), Fatal> {
+///         self.text = String::from_utf8(snapshot.data.as_deref().unwrap_or_default().to_vec())?;
+///         Ok(())
+///     }
+///
+///     /// Called when a follower needs a snapshot. There is no database file to send with it.
+///     fn export(&mut self) -> Result<StateExport, Fatal> {
+///         Ok(StateExport { data: self.text.clone().into(), len: 0, reader: Box::new(std::io::empty()) })
+///     }
+/// }
+///
+/// struct Logger;
+///
+/// impl Observer for Logger {
+///     fn proposal_dropped(&self, id: u64) {
+///         eprintln!("proposal {id} was dropped and can be retried");
+///     }
+///
+///     fn failed(&self, error: &(dyn std::error::Error + Send + Sync)) {
+///         eprintln!("the node failed: {error}");
+///     }
+/// }
+///
+/// fn main() -> Result<(), Box<dyn std::error::Error>> {
+///     let (fs, wal, snap) = (RealFs::shared(), Path::new("member/wal"), Path::new("member/snap"));
+///     durable::create_dir_all(&*fs, snap, 0o700)?;
+///     let members = [Member { id: 1, ..Member::default() }];
+///     let options = WalOptions::default();
+///     let mut boot = if varve_raftnode::has_wal(&fs, wal)? {
+///         varve_raftnode::open(&fs, wal, snap, options)?
+///     } else {
+///         varve_raftnode::create(&fs, wal, snap, &members, 1, cluster_id([1]), options)?
+///     };
+///     if boot.is_unfinished() {
+///         boot.write_initial_members(&members)?; // the first start was interrupted
+///     }
+///     let line = format!("started at index {}\n", boot.last_index());
+///
+///     let (updates, applied) = channel();
+///     let state = Box::new(Text { text: String::new(), updates });
+///     let config = NodeConfig::new(SystemTime::now());
+///     let node = Node::start(boot, &config, state, Arc::new(NoPeers), Arc::new(Logger))?;
+///     node.propose(1, line.clone().into())?;
+///     let text = applied.iter().find(|text| text.ends_with(&line)).ok_or("the node stopped")?;
+///     assert!(text.starts_with("started at index 1\n")); // the first run's line survives restarts
+///     print!("{text}"); // one line for each run of this program
+///     node.stop();
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone)]
 pub struct Node {
     shared: Arc<Shared>,

@@ -3,6 +3,17 @@
 //! Entries have no tags and are never invalidated. The caller mixes the node's own checksum into each entry, so an entry
 //! of another page, or of an earlier use of the same page, is an ordinary mismatch. Entries are therefore independent of
 //! each other, and concurrent readers need no lock.
+//!
+//! A lookup verifies only each child pointer that it follows and the element that it finds. It uses checksums of groups
+//! of elements, which are computed from verified pages and exist only in memory. If the key is not found, the search is
+//! repeated with every node on its path verified in full.
+//!
+//! Verified pointers lead only to the bucket's own pages in the reader's commit, where each key occurs once. Corruption
+//! elsewhere in a node can therefore misdirect a search and cause a miss, but cannot produce a wrong or stale value.
+//!
+//! The cache of these checksums grows on demand by 64 bytes per page, up to 48 MiB. Beyond 3 GiB of 4 KiB pages (6 GiB
+//! if leaves have at most eight rows), pages evict each other's entries, and more lookups verify a full node. With
+//! `open_standalone`, these limits are a third. The table of page checksums takes another 4 bytes per page.
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 

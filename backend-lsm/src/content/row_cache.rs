@@ -1,6 +1,20 @@
 //! Caches [`CellRows`] within one memory limit per store, with CLOCK eviction.
 //!
 //! Index pages and key filters count toward the same limit. They may use half of it, and stay until their file is deleted.
+//!
+//! # The engine's memory
+//!
+//! | Structure | Size | Limit |
+//! |---|---|---|
+//! | Row cache | 10 B per record | 128 MiB per store (`LsmEngine::set_row_cache_limit`), or 32 MiB in a `Db`. A lookup in an uncached cell verifies whole blocks. |
+//! | Index pages of 128 cells | 24 or 32 B per cell | Half of the row cache, shared with the filters. Further pages are read and verified on every use. |
+//! | Bloom filters | 13 bits per key | The same half. |
+//! | Decompressed blocks | | `cache_bytes` |
+//! | Memtables | 96 B per record, plus its key and value | Twice `memory_bytes`, plus the commits in progress. Further commits wait for a flush, which can follow a merge, unless it meets a shortage. |
+//! | Index of the unsealed logs | 32 B per cell | 0.8% of their size |
+//! | Directories of index pages and row cache slots | Up to 2 B per cell that was read | 0.05% of the store |
+//! | Deletion bitmaps | 1 bit per record, in chunks with a deleted one | |
+//! | Dictionaries | 60 KiB for each distinct one that was read | |
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering::Relaxed};
 use std::sync::{Arc, OnceLock, Weak};

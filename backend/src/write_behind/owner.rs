@@ -10,7 +10,7 @@
 //!
 //! A page that cannot be read is no smaller matter than one that cannot be written: the next write may need
 //! it, and an answer without it would be wrong. There is no second try either: under a memory map the
-//! process would already have ended. `docs/adr/0005-a-store-that-fails.md` says what a server makes of it.
+//! process would already have ended. `docs/adr/0023-recovery.md` says what a server makes of it.
 //!
 //! Views report by themselves, so that no caller can forget to. Those of an engine that was replaced
 //! ([`Backend::swap_engine`](super::Backend::swap_engine)) have nobody to tell.

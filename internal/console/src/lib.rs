@@ -55,6 +55,17 @@
 //! 3. Forms require a per-session CSRF token (`web::seal`) and a same-origin request.
 //! 4. Unknown host names are rejected to prevent DNS rebinding (`web::hosts`).
 //! 5. Reports are requested with the signed-in user's token, so the server enforces RBAC (`pages::report`).
+//!
+//! To run this crate alone, start the example and open the URL that it prints:
+//!
+//! ```text
+//! cargo run -p varve-console --example console -- 127.0.0.1:2379
+//! ```
+//!
+//! To embed the console, pass HTTP requests to `Console::answer`, or give `serve_with_token` a listener and an
+//! `AccessToken`. `serve` has no access control, so any client that can connect to it uses the console's credentials.
+//! If you call `answer` yourself, also spawn `Console::record`, which keeps the history for the charts. Implement
+//! `Source::report` to enable the Varve-only views.
 #![forbid(unsafe_code)]
 
 mod cluster;

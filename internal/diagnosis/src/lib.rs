@@ -3,6 +3,10 @@
 //! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
 //!
 //! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The crate does no I/O.
+//!
+//! Quorum loss is always the first finding, and no finding recommends a step that needs quorum until it is restored.
+//!
+//! The `reports` module defines the JSON that a Varve member serves under `/varve/`.
 #![forbid(unsafe_code)]
 
 #[doc(hidden)]

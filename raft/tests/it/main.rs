@@ -4,6 +4,7 @@
 mod async_writes;
 mod compat;
 mod confchange_corpus;
+mod coverage;
 mod datadriven;
 mod diff;
 mod elections;
@@ -15,5 +16,4 @@ mod membership;
 mod network;
 mod paper;
 mod quorum_corpus;
-mod readme;
 mod reads;

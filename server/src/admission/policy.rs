@@ -1,4 +1,18 @@
 //! Computes the write window from the latency of writes. It has no clock and no shared state. ADR 20 has the reasoning.
+//!
+//! The window shrinks after two rounds above a target latency, and grows below it.
+//!
+//! - **The target** is the baseline latency plus a margin, which is much smaller while a light client shares the member
+//!   with a busy one.
+//! - **The signal** is the lowest latency in a round of at least 50 ms, which bursts and short disk stalls do not
+//!   raise.
+//! - **An unused window** holds 40 MB/s for the target latency, so a burst on a long link needs no slow start.
+//! - **The baseline** is measured while the member has little in flight. Under load it can only fall. A leader change
+//!   doubles it, because a follower needs two round trips.
+//! - **Each member keeps half of an equal share** of the bytes in flight, and at least one request.
+//! - **A write that runs for over 10 ms** is more than the smallest window can absorb. If it waited behind other
+//!   entries and more are queued, it keeps its permit while each other member runs one. Without this, the backlog
+//!   outlasts short leases.
 use std::time::Duration;
 
 use super::baseline::Baseline;

@@ -3,6 +3,12 @@
 //! The learner is added under a placeholder URL, the old member is removed, and the learner gets the URLs. Each step
 //! follows from the membership alone, so any member can continue after a crash, and the cluster always lists the
 //! replacement until it is complete. A member that is not listed was therefore removed on purpose.
+//!
+//! A checksum in the learner's ID marks it for automatic promotion, and only one such learner exists at a time.
+//!
+//! An empty directory can be a wiped volume or a late one, and nothing tells them apart. For 120 election timeouts
+//! after a replacement, the cluster therefore replaces another member without a WAL only if a quorum would remain when
+//! all their old volumes return.
 use std::collections::BTreeMap;
 use std::time::Duration;
 

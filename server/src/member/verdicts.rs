@@ -2,6 +2,18 @@
 //!
 //! etcd and Varve 0.2 decide such an entry by their own `--max-learners`, and the log does not record the result. A Varve
 //! peer reports its verdict directly. For other peers, it is inferred from etcd's peer routes, which needs a quorum.
+//!
+//! The verdict comes from the first of these sources that has one:
+//!
+//! 1. The database, if it has applied the entry: the learner was accepted if its ID is a current or a removed member.
+//! 2. The member list fetched at joining, or a later promotion in the WAL.
+//! 3. A peer that has applied the entry. Applying waits up to 4 s for one. etcd and Varve 0.2 can confirm a rejection
+//!    only with a quorum. Other Varve peers need none, but respond only after their replay at startup.
+//! 4. The lowest `--max-learners` of the running Varve members, with a warning. This only makes the undecided members
+//!    agree. If the flag has changed, the result can differ from the original verdict, and from that of a member that
+//!    decided earlier or starts over 4 s later.
+//!
+//! A rejection from a peer or from the limit also applies to the learners in the directly following entries.
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;

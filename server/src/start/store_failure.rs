@@ -1,4 +1,4 @@
-//! A store that fails ends its member, whoever found out (`docs/adr/0005-a-store-that-fails.md`).
+//! A store that fails ends its member, whoever found out (`docs/adr/0023-recovery.md`).
 //!
 //! The store is opened before the node that is to end with it: until they are connected, the start itself
 //! looks at every outcome.

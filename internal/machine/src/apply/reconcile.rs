@@ -3,6 +3,25 @@
 //! A directory records it twice: in the database's rows, and in the Raft snapshot with the conf changes that follow.
 //! etcd and Varve 0.2 can leave either one wrong. Startup, received snapshots, promotion and `varveutl repair-members`
 //! all resolve that here, without reading a flag.
+//!
+//! Replayed conf changes update only the v2 store, and no snapshot is taken during a replay. If the two records differ,
+//! the first matching row decides:
+//!
+//! | Evidence | Result |
+//! |---|---|
+//! | From storage version 3.6 on, the rows have none of the log's voters, and the snapshot is not a restore's | Stop |
+//! | etcd 3.4 logged the promotion of an updated learner, and nothing records its verdict | Stop |
+//! | The WAL has every entry from index 1 | The result of all its conf changes. Rows of former members are deleted, because this proof does not last. |
+//! | The snapshot is a restore's | Raft's configuration |
+//! | Below storage version 3.6, `meta/confState` equals the rows and they have more voters | Stop |
+//! | Below storage version 3.6 | Raft's configuration. Stop if a Varve voter that only the rows list also lists this member, and has a quorum or the same log. The upgrade to 3.6 replaces the rows. |
+//! | `meta/confState` equals the rows, or only learners differ | The rows |
+//! | The rows only miss a promotion, or have members that the log removed or whose URLs a current member has | Raft's configuration |
+//! | None | Stop. The operator chooses with `varveutl repair-members`. |
+//!
+//! A correction that adds voters enters a snapshot only after they have committed an entry, so until then an operator
+//! can undo it or roll back. The same rules check a received snapshot. A member also stops if Raft's configuration
+//! differs from its list after a change.
 use std::collections::{BTreeMap, BTreeSet};
 
 use varve_diagnosis::advice;

@@ -1,6 +1,16 @@
 //! Which Raft messages a member with an unconfirmed log accepts, and when the log is confirmed.
 //!
 //! Unless the member is suspect, these rules only delay a healthy cluster until its voters have been asked once.
+//!
+//! A member asks each voter for the fingerprint of the last entry that both have committed. Until a quorum has
+//! confirmed its log:
+//!
+//! - It ignores a voter with other entries, and stops if a quorum has them.
+//! - It elects no leader that lacks entries which a matching voter has committed. That voter may have committed them
+//!   alone.
+//! - A *suspect* member hears only from matching voters, and stops if too few can be compared. A member is suspect once
+//!   a quorum has had other entries, or if its voters before a correction could commit without a quorum of the real
+//!   ones.
 use std::collections::{BTreeMap, BTreeSet};
 
 use varve_proto::raftpb::{Message, MessageType};

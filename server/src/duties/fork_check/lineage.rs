@@ -2,6 +2,33 @@
 //!
 //! Two logs that both began empty are never separated here. One of them may be an accident, such as a bootstrap on
 //! unmounted volumes, and etcd then recovers from the other.
+//!
+//! A member derives its lineage from a WAL that has the whole history, or adopts it from a peer whose log matches. It
+//! discards it whenever etcd may have changed its history. A member whose lineage began with a restore is never
+//! replaced because of a comparison.
+//!
+//! If either side was restored and the lineages are not equal, the first matching row decides:
+//!
+//! | Evidence | Result |
+//! |---|---|
+//! | The logs have the same entry at the lower commit index | The same history. The members settle on one lineage. |
+//! | They have different entries there, or both lineages are known | Different |
+//! | The restored member has committed no request, and the other began empty, or lists it as having run before its first leader | Different |
+//! | A member of unknown lineage has applied a later index or term than a restored member with a quorum | Different |
+//! | The same without that quorum, or the peer does not respond | A restored member waits five election timeouts, logs a warning, and then acts as etcd would |
+//! | A restored member, or one that runs with `--force-new-cluster`, does not list the sender, and has a quorum or is waiting for its second voter to start | Different |
+//! | None, or the peer is etcd | As etcd |
+//!
+//! A restored member publishes its client URLs only once its WAL has an entry or a snapshot from a leader, so its own
+//! cluster never lists it as having run before then. A lineage that it found different before its first leader stays
+//! different until the logs match.
+//!
+//! A restored or forced member with a quorum also ignores a sender that it does not list, whatever program that runs.
+//! The exception is another leader, which stops it.
+//!
+//! A report that the member was removed stops it, as in etcd. A restore revives removed IDs, so a restored member
+//! ignores that report from another history, unless that history has a quorum, or was restored too and shares no other
+//! member with this one.
 use varve_state::directory::evidence::LogScan;
 use varve_state::log_check::Lineage;
 

@@ -1,4 +1,84 @@
 //! The decision: a pure function from evidence to a plan. ADR 23 has the rules that it follows.
+//!
+//! If opening the files finds damage, the start collects the evidence again. The fourth failure on the same files ends
+//! it.
+//!
+//! # Proof
+//!
+//! - **A source must match this member's log by content.** The peer reports the fingerprint of its log at this member's
+//!   commit index, before the download and again after it. An archive must end at a fingerprint in the WAL.
+//! - **It must hold everything that the member acknowledged**, alone or followed by the member's WAL. If the WAL lacks
+//!   the database's last applied entry, the WAL is the damaged part. If that index is unreadable, only a peer with a
+//!   quorum qualifies.
+//! - **A WAL belongs to a database if it has the database's last entry.** Each commit stores that entry's fingerprint
+//!   and the cluster ID, outside etcd's files. If either differs, the member stops. If there is nothing to compare, it
+//!   follows etcd 3.7.
+//! - **A missing database is not a corrupt one.** Its volume may be mounted late, and a repair would move the WAL past
+//!   it.
+//! - **The WAL is a source only for a database that Varve built from it alone.** etcd can begin a WAL over a database
+//!   that already has data, and its builds apply some grants differently.
+//! - **An operator supplies what the files cannot prove.** The approval that `varveutl repair` records holds only for
+//!   that WAL.
+//! - **Only current members are asked**, at the URLs in the member's files. The flags count only where the files lack a
+//!   URL.
+//! - **A donor is confirmed by two equal databases that are not copies.** An unconfirmed donor is the last resort, and
+//!   a contradicted one is not used.
+//! - **A source must match the intact rows of a corrupt database:** each revision that both should have, users and
+//!   roles at the same auth revision, and leases at the same applied index. That includes the archive, which counts as
+//!   a copy, because its base snapshot can be another member's.
+//! - **A copy has no vote.** Any database from another member, including a snapshot from the leader, is marked until a
+//!   comparison confirms it. A wrong donor and its copy could otherwise outvote the intact member.
+//! - **Agreement is not proof.** etcd does not mark its copies, so two equal databases can share one error. A quorum
+//!   replaces a database that passes its checksums only if the fingerprint of one of its databases shows that Varve
+//!   built it from the log alone.
+//!
+//! A rejoin copies nothing into the old ID and deletes nothing, so it needs less proof if the logs no longer overlap: a
+//! quorum with this cluster's ID that is at least as far as the member was.
+//!
+//! # The operator's acts
+//!
+//! - A restore is recognized by its snapshot record in term 1, which no running Varve member writes. A freshly restored
+//!   member does not start while a peer lists it as having run, because that cluster's leader would overwrite it. A
+//!   restored database is never replaced because of a comparison. Neither is one with a higher revision than the
+//!   quorum's, because the files that show a restore do not last.
+//! - A WAL from before a restore is not replayed onto the restored database, unless nothing tells it apart from the new
+//!   WAL.
+//! - With `--force-new-cluster`, no peer is asked. The journal records that the flag was used, and the restart after a
+//!   failure ignores it.
+//! - An empty member replaces a listed one only if a peer runs with its token, or has an ID derived from it.
+//! - A member that a rejoin has replaced rejoins again when its old volume returns. One that an operator removed stays
+//!   out.
+//!
+//! # Findings
+//!
+//! The next start ignores a finding about other files, and verifies the rest: corrupt data must fail again, an outvoted
+//! member needs a confirmed donor, and lost entries count only if a peer may have them. A sole voter has no other voter
+//! to ask, so its lost entries count until an operator acts.
+//!
+//! An I/O error is never a finding. `bbolt surgery` keeps a file's checksum token and fingerprint, so only the file's
+//! timestamps tell an operator's edit from corruption.
+//!
+//! # Two voters
+//!
+//! Only the other voter's own report proves that there are two, and only if no pending conf change could allow a quorum
+//! without it. The member then starts only in states in which etcd would. An etcd peer reports no pending changes, so
+//! its member list is trusted, and nothing is copied from it.
+//!
+//! If the member is empty and has `--auto-rejoin`, or its database is ahead of its WAL, it installs the other voter's
+//! database. A replay from the start could pass through a membership in which it is the only voter, and its own
+//! database could be from before a restore. It moves its own database aside only if the other voter's log has that
+//! index and term or begins after them, and its intact rows match.
+//!
+//! # Empty members
+//!
+//! **A refusal must not let empty members bootstrap the cluster again.** etcd starts on a missing or shortened WAL, and
+//! its member list then rejects their first start. While no peer runs, a member that refuses such a WAL therefore waits
+//! ten minutes before it exits, and reports that it has run.
+//!
+//! With `--auto-rejoin`, an empty member founds a cluster only if a quorum confirms that it has never run, or if every
+//! peer responds and none knows of an earlier run. A member with `--initial-cluster-state=existing` that the others
+//! list as unstarted waits only 30 s for a silent peer, because it may be needed for the quorum. If that list is stale,
+//! it votes under its old ID and can lose writes, as in etcd.
 use std::time::Duration;
 
 use varve_state::directory::evidence::{Db, Finding, Log, Restore};

@@ -1,4 +1,9 @@
 //! Carries out a plan.
+//!
+//! Before it asks for a replacement or writes to the WAL, the member moves a trial file from each directory involved.
+//! It moves only the contents of directories, because they may be mount points or symbolic links. `--force-new-cluster`
+//! appends to the WAL only after the database has opened. A rebuild takes the membership from the old database or the
+//! snapshot. Only conf changes after the last readable membership are subject to today's `--max-learners`, as in etcd.
 use std::time::Duration;
 
 use varve_raftnode::membership::Member;

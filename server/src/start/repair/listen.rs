@@ -3,6 +3,12 @@
 //! The first member of a cluster that has grown still has flags that name only itself. They reproduce its IDs, so it
 //! would elect itself beside the real cluster. etcd campaigns after up to one election timeout, and stops if the leader
 //! reaches it before that. Listening comes before the files are opened, so that a refusal leaves them as they are.
+//!
+//! The members that address an empty sole voter become its peers in the decision.
+//!
+//! While it runs, a sole voter stops at any message of another leader, before a comparison of histories can drop that
+//! message. A forced member does so only where etcd would, because its removals may end that leader's quorum. Any
+//! member stops once the other history has kept a leader for longer than one without a quorum could last.
 use std::time::Duration;
 
 use varve_raftnode::membership::{Member, cluster_id};
