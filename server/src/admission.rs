@@ -2,6 +2,21 @@
 //!
 //! Every decision is local and comes before the proposal, so applying an entry never depends on it. ADR 20 has the
 //! design.
+//!
+//! Writes that were in flight before an election stop counting, because they may have been lost with the old leader.
+//!
+//! # Thresholds of the memory budget
+//!
+//! - **At the limit**, messages of 64 KiB or more wait, as do calls on connections that hold over 64 KiB. Other small
+//!   requests, leases and peer traffic continue.
+//! - **Each HTTP/2 connection buffers 8 MiB of unread requests.** More counts against the limit, and may use a quarter
+//!   of it while there is room. Beyond that, large requests that wait for memory fail with
+//!   `etcdserver: too many requests` (HTTP 429 for JSON), and a watch or keep-alive stream whose client does not read
+//!   stalls its connection.
+//! - **Expensive operations are queued** and use at most half of the cores, up to four. These are responses over 8 MiB
+//!   (64 KiB at the limit), transactions that may return over 1,000 keys, and hashes. Large ranges are streamed with
+//!   about 1 MiB of memory each. One other large response may exceed the limit. Up to eight client snapshots run
+//!   concurrently.
 mod baseline;
 mod contention;
 pub(crate) mod cost;

@@ -24,6 +24,31 @@ use crate::pair::{Event, Pair};
 /// | `&mut Transaction` | [`in_transaction`](crate::Keyspace::in_transaction) | Read and write |
 /// | `&Transaction` | [`in_transaction_ref`](crate::Keyspace::in_transaction_ref) | Read and write, while other views and iterators exist |
 /// | `&mut WriteBatch` | [`in_batch`](crate::Keyspace::in_batch) | Write |
+///
+/// ```rust
+/// use varve_mvcc::{Db, Result};
+///
+/// fn main() -> Result<()> {
+///     let db = Db::in_memory()?;
+///     let (queued, running) = (db.keyspace("queued"), db.keyspace("running"));
+///     queued.put("1", "build")?;
+///     let before = db.snapshot()?;
+///
+///     db.transaction(|tx| {
+///         let (queued, running) = (queued.in_transaction_ref(tx), running.in_transaction_ref(tx));
+///         for pair in queued.range(..)? {
+///             let (id, job) = pair?;
+///             running.put(&id, job)?;
+///             queued.delete(&id)?;
+///         }
+///         Ok(())
+///     })?;
+///
+///     assert!(queued.is_empty()?);
+///     assert_eq!(queued.in_snapshot(&before).len()?, 1);
+///     Ok(())
+/// }
+/// ```
 #[derive(Clone, Debug)]
 pub struct KeyspaceView<S> {
     prefix: Prefix,
