@@ -8,7 +8,7 @@ pub enum EngineKind {
     /// The copy-on-write B+tree in etcd's own file format.
     #[default]
     Btree,
-    /// The log-structured engine, for databases of tens of GiB.
+    /// The log-structured engine, for large databases.
     Lsm,
     /// An engine that the embedding program supplies.
     Custom,
