@@ -1,5 +1,5 @@
-//! Key ranges in which a transaction has deleted every key. Its iterators skip them in one step, so that taking the first
-//! key of a queue again and again stays linear.
+//! Key ranges in which every key is overdue, or deleted by a transaction. Iterators skip them in one step, so that taking
+//! the first key of a queue again and again stays linear.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -25,8 +25,8 @@ impl Gaps {
         containing(&self.lock(), key)
     }
 
-    /// Records that no key from `first` to `last` exists.
-    pub(super) fn add(&self, mut first: Bytes, mut last: Bytes) {
+    /// Records that no key from `first` to `last` exists. Returns the gap that now contains them.
+    pub(super) fn add(&self, mut first: Bytes, mut last: Bytes) -> (Bytes, Bytes) {
         let mut gaps = self.lock();
         while let Some((start, end)) = gaps.range::<Bytes, _>(..=&last).next_back()
             && *end >= first
@@ -35,7 +35,8 @@ impl Gaps {
             gaps.remove(&start);
             (first, last) = (first.min(start), last.max(end));
         }
-        gaps.insert(first, last);
+        gaps.insert(first.clone(), last.clone());
+        (first, last)
     }
 
     /// Splits the gap around `key`, which exists again.

@@ -168,6 +168,7 @@ impl Iter {
             Direction::Backward => iter.back.is_empty(),
         };
         let mut filled = Ok(());
+        let mut run_start = None;
         // A chunk can consist of overdue keys.
         while filled.is_ok() && self.unread.is_some() && is_empty(self) {
             let (limit, mut found) = (self.chunk_pairs, Located::default());
@@ -177,6 +178,14 @@ impl Iter {
                 Direction::Forward => &mut self.front,
                 Direction::Backward => &mut self.back,
             });
+            if filled.is_ok()
+                && is_empty(self)
+                && let Some(last) = &found.last
+            {
+                let last = Bytes::copy_from_slice(last);
+                let first = run_start.get_or_insert_with(|| last.clone()).clone();
+                self.skip_overdue_run(first, last, direction);
+            }
         }
         if filled.is_err() {
             self.unread = None;
@@ -184,6 +193,20 @@ impl Iter {
             self.back.clear();
         }
         filled
+    }
+
+    /// Records that all keys from `first` to `last` are overdue, and skips the rest of a run that is already known.
+    fn skip_overdue_run(&mut self, first: Bytes, last: Bytes, direction: Direction) {
+        if let (Some(overdue), Some(unread)) = (&self.view.overdue, &mut self.unread) {
+            let (lowest, highest) = match direction {
+                Direction::Forward => overdue.runs.add(first, last),
+                Direction::Backward => overdue.runs.add(last, first),
+            };
+            match direction {
+                Direction::Forward => unread.skip_through(&highest, direction),
+                Direction::Backward => unread.skip_through(&lowest, direction),
+            }
+        }
     }
 
     /// Finds the next `limit` keys, or fewer if their rows are large.

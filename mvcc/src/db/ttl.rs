@@ -15,6 +15,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use varve_backend::KeyRange;
 
+use super::gaps::Gaps;
 use crate::clock::Clock;
 use crate::error::{Error, Result};
 use crate::lease::MAX_LEASE_TTL_SECONDS;
@@ -84,6 +85,8 @@ pub(super) struct Overdue {
     pub now_ms: u64,
     deadlines: Arc<Deadlines>,
     revoked: usize,
+    /// The runs of overdue keys that this view's iterators have passed.
+    pub runs: Arc<Gaps>,
 }
 
 impl Overdue {
@@ -200,6 +203,7 @@ impl Deadlines {
             now_ms,
             deadlines: Arc::clone(self),
             revoked: self.revoked.load(Ordering::Acquire),
+            runs: Arc::default(),
         }
     }
 

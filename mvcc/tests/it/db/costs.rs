@@ -313,6 +313,32 @@ fn an_old_snapshot_caches_the_nodes_that_it_reads_often() {
 }
 
 #[test]
+fn an_old_snapshot_caches_its_working_set_after_a_scan() {
+    let fixture = with_keys(0);
+    let db = open(&fixture, usize::MAX);
+    db.transaction(|tx| (0..200_000_u64).try_for_each(|n| tx.put(n.to_be_bytes(), [1; 20])))
+        .unwrap();
+    drop(db);
+    let db = open(&fixture, 2 << 20);
+    let snapshot = db.snapshot().unwrap();
+    for round in 0..10 {
+        db.transaction(|tx| (0..2500).try_for_each(|n| tx.put(format!("log/{round}/{n}"), "")))
+            .unwrap();
+    }
+    db.close().unwrap();
+    snapshot.range(..).keys().for_each(drop);
+    let read = || {
+        for n in 0..20_000_u64 {
+            let key = 50_000 + (n.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 20) % 5000;
+            assert!(snapshot.contains_key(key.to_be_bytes()).unwrap());
+        }
+    };
+    (0..2).for_each(|_| read());
+    let pages = cost_of(read).pages;
+    assert!(pages < 2000, "{pages}");
+}
+
+#[test]
 fn unawaited_batches_do_not_pile_up() {
     let (db, value) = (Db::in_memory().unwrap(), vec![1; 1 << 20]);
     let (began, has_begun) = std::sync::mpsc::channel();
@@ -457,6 +483,25 @@ fn a_pop_expires_the_keys_that_it_passes_in_bounded_steps() {
     };
     assert_eq!(stored(revision), 499);
     assert!((before..revision).all(|at| stored(at) - stored(at + 1) <= 10_000));
+}
+
+#[test]
+fn a_transaction_passes_overdue_keys_once() {
+    let (fixture, db) = with_overdue_jobs(25_000);
+    let (queue, mut tx) = (db.keyspace("jobs").typed::<u32, u32>(), db.begin().unwrap());
+    fixture.clock.advance_ms(100_000_000);
+    let mut jobs = queue.in_transaction(&mut tx).unwrap();
+    let first = cost_of(|| assert_eq!(jobs.pop_first().unwrap(), Some((25_000, 25_000))));
+    let others = cost_of(|| {
+        for n in 25_001..25_020 {
+            // A put among the overdue keys stays visible.
+            jobs.put(n - 9000, &7).unwrap();
+            assert_eq!(jobs.pop_first().unwrap(), Some((n - 9000, 7)));
+            assert_eq!(jobs.pop_first().unwrap(), Some((n, n)));
+            assert!(jobs.range(..n).unwrap().next_back().is_none());
+        }
+    });
+    assert!(others.pages < 3 * first.pages, "{others:?}, {first:?}");
 }
 
 #[test]
