@@ -58,7 +58,7 @@ impl Import {
         let mut progress = (command == "import").then(|| Progress::on_terminal(lines.value_bytes));
         let (client, (keys, source)) = (context.client()?, lines.into_source());
         let explain = |error| explain(error, command, options, &client);
-        let mut undo = Undo::start(&client, keys.clone(), source, options)
+        let mut undo = Undo::start(&client, keys.clone(), source(), options)
             .await
             .map_err(explain)?;
         let mut read_back = ReadBack::default();

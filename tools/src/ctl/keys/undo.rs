@@ -16,14 +16,15 @@ use std::path::Path;
 use bytes::Bytes;
 use tokio::signal::unix::{SignalKind, signal};
 use varve_client::Client;
-use varve_client::undo::{self, Options, ReadBack, Selection, Source, Summary};
+use varve_client::undo::{self, Options, ReadBack, Selection, Summary};
 
 use self::args::UndoArgs;
+use self::filter::Objects;
 use self::lines::{Lines, Rules};
 use self::options::Purpose;
 pub(super) use self::report::detail;
 use self::report::{Header, Report};
-use self::state::{Extractor, Sources};
+use self::state::{Extractor, Sources, at_revision};
 use super::at_time::revision_at;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
@@ -48,10 +49,11 @@ impl Undo {
         args.validate()?;
         let client = context.client()?;
         let mut report = Report::new(context.form.format == Format::Json);
+        let objects = args.filter.objects(args.key().as_bytes());
         // Reading a pipe blocks, so it must precede the signal handlers.
         let lines = args
             .lines()
-            .map(|path| read_lines(&args, path))
+            .map(|path| read_lines(&args, path, &objects))
             .transpose()?;
 
         // A signal drops the work, which removes the temporary directory.
@@ -60,7 +62,7 @@ impl Undo {
         let mut hangup = signal(SignalKind::hangup())?;
         let interrupted = || Err(Failure::new(Exit::Interrupted, "interrupted"));
         let outcome = tokio::select! {
-            outcome = Box::pin(execute(&args, lines, context, &client, &mut report)) => outcome,
+            outcome = Box::pin(execute(&args, lines, &objects, context, &client, &mut report)) => outcome,
             _ = interrupt.recv() => interrupted(),
             _ = terminate.recv() => interrupted(),
             _ = hangup.recv() => interrupted(),
@@ -72,6 +74,7 @@ impl Undo {
 async fn execute(
     args: &UndoArgs,
     lines: Option<Sources>,
+    objects: &Objects,
     context: &Context,
     client: &Client,
     report: &mut Report,
@@ -80,7 +83,7 @@ async fn execute(
         Some(lines) => lines,
         None => sources(args, context, client).await?,
     };
-    let (keys, skipped) = (sources.keys, sources.skipped.len());
+    let (keys, skipped) = (&sources.keys, sources.skipped.len());
     let purpose = if sources.has_deletions {
         Purpose::Undelete
     } else if args.from.is_some() && args.filter.kubernetes_namespace.is_none() {
@@ -105,17 +108,23 @@ async fn execute(
         }
         error => explain(error, "undo", options, client),
     };
-    let started = match sources.until {
-        Some(until) => {
-            undo::Undo::start_until(client, keys.clone(), sources.old, until, options).await
-        }
-        None => undo::Undo::start(client, keys.clone(), sources.old, options).await,
+    let start = async |options| {
+        let keeps = args.filter.predicate(objects.clone());
+        let undo = sources.start(client, options).await.map_err(explain)?;
+        Ok::<_, Failure>(undo.filter_pairs(move |key, value| keeps(key, Some(value))))
     };
-    let objects = args.filter.objects(args.key().as_bytes());
-    let keeps = args.filter.predicate(objects.clone());
-    let mut undo = started
-        .map_err(explain)?
-        .filter_pairs(move |key, value| keeps(key, Some(value)));
+    // Only the last key can show that a kind is misspelled or undecidable, and by then the others would be written.
+    if args.filter.has_custom_kinds() {
+        let mut preview = options;
+        preview.apply = false;
+        let mut check = start(preview).await?;
+        while check.next().await.map_err(explain)?.is_some() {}
+        if let Some(problem) = objects.lock().unknown_kinds() {
+            let text = format!("failed to undo: {problem}");
+            return Err(Failure::new(Exit::Error, text));
+        }
+    }
+    let mut undo = start(options).await?;
     // The first page detects a compacted revision before anything is printed.
     let mut page = undo.next().await.map_err(explain)?;
     if (args.filter.is_set() || args.from.is_some())
@@ -132,7 +141,7 @@ async fn execute(
         return Err(Failure::new(Exit::Error, text));
     }
     // Without a key to compare, the cluster's revision was never read.
-    let has_keys = !matches!(&keys, Selection::Keys(keys) if keys.is_empty());
+    let has_keys = !matches!(keys, Selection::Keys(keys) if keys.is_empty());
     report.begin(Header {
         apply: args.apply,
         revision,
@@ -152,14 +161,9 @@ async fn execute(
         let timeline = sources.timeline.as_deref();
         follow_up::apply_command(&context.global, args, revision, undo.as_of(), timeline)
     });
-    let vanished = read_back.vanished(client, &keys, args.read_back_after);
+    let vanished = read_back.vanished(client, keys, args.read_back_after);
     let vanished = vanished.await.map_err(explain)?;
     report.finish(command.as_deref(), &vanished)?;
-    let unknown_kinds = objects.lock().unknown_kinds();
-    if let Some(problem) = unknown_kinds.filter(|_| vanished.is_empty()) {
-        let text = format!("the result is incomplete: {problem}");
-        return Err(Failure::new(Exit::Error, text));
-    }
     match (vanished.len(), skipped, summary.conflicts) {
         (0, 0, 0) => Ok(()),
         (0, 0, conflicts) => Err(Failure {
@@ -193,10 +197,9 @@ fn selection(args: &UndoArgs) -> Selection {
     }
 }
 
-fn read_lines(args: &UndoArgs, path: &Path) -> Result<Sources, Failure> {
+fn read_lines(args: &UndoArgs, path: &Path, objects: &Objects) -> Result<Sources, Failure> {
     let selected = selection(args);
-    let objects = args.filter.objects(args.key().as_bytes());
-    let keeps = args.filter.predicate(objects);
+    let keeps = args.filter.predicate(objects.clone());
     let rules = Rules {
         prefix: args.key().as_bytes(),
         // The undo decides on the other keys, by their values.
@@ -216,7 +219,7 @@ fn read_lines(args: &UndoArgs, path: &Path) -> Result<Sources, Failure> {
         is_foreign: args.allow_other_cluster,
         skipped,
         has_deletions,
-        ..Sources::new(keys, old, None)
+        ..Sources::new(keys, Box::new(move || Ok(old())), None)
     })
 }
 
@@ -246,8 +249,8 @@ async fn sources(args: &UndoArgs, context: &Context, client: &Client) -> Result<
         None => args.rev.unwrap_or_default(),
     };
     Ok(Sources {
-        until: args.until_rev.map(Source::revision),
-        ..Sources::new(selection(args), Source::revision(revision), Some(revision))
+        until: args.until_rev.map(at_revision),
+        ..Sources::new(selection(args), at_revision(revision), Some(revision))
     })
 }
 

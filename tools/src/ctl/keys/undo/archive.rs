@@ -8,14 +8,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use varve_archive::{Archive, Chain, Keys, Repository, Target, unix_ms};
-use varve_client::undo::Source;
 use varve_mvcc::Store;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::trial_restore;
 use varve_vfs::RealFs;
 
 use super::args::UndoArgs;
-use super::state::{Extractor, Sources, warn};
+use super::state::{Extractor, Sources, State, warn};
 use crate::ctl::failure::{Exit, Failure};
 use crate::flags::time::PointInTime;
 
@@ -126,7 +125,7 @@ impl Job {
     }
 
     /// Returns the revision at the chain's target, and the selected keys at that revision.
-    fn replay(&mut self, mut chain: Chain) -> Result<(i64, Source)> {
+    fn replay(&mut self, mut chain: Chain) -> Result<(i64, State)> {
         let dir = tempfile::tempdir_in(&self.dir)?;
         let recovered = trial_restore(&RealFs::shared(), &mut chain, dir.path(), &mut |_| {})?;
         for error in chain.skipped() {

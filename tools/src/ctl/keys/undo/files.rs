@@ -2,12 +2,11 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, ensure};
-use varve_client::undo::Source;
 use varve_mvcc::Store;
 use varve_state::directory::locate::{Kind, locate};
 use varve_state::directory::replay::Error;
 
-use super::state::{Extractor, Sources};
+use super::state::{Extractor, Sources, State};
 use crate::console::Console;
 use crate::dump_wal::ReplayFlags;
 use crate::wal_reader::{Place, scan};
@@ -45,7 +44,7 @@ impl Job {
         })
     }
 
-    fn read(&mut self, revision: Option<i64>) -> Result<(i64, Source)> {
+    fn read(&mut self, revision: Option<i64>) -> Result<(i64, State)> {
         let store = self.open(
             revision,
             &mut Console::new(&mut std::io::sink(), &mut std::io::stderr()),

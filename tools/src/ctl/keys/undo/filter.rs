@@ -10,6 +10,8 @@ use varve_kubernetes::{Filter as ObjectFilter, Undecided};
 
 use crate::go_text::go_quoted;
 
+pub(super) type Objects = Arc<Mutex<ObjectFilter>>;
+
 #[derive(Clone, Debug, Args)]
 pub(super) struct Filter {
     /// Restore only the keys that match this pattern, in which * stands for any text. Can be
@@ -37,8 +39,14 @@ impl Filter {
             || !self.kind.is_empty()
     }
 
+    /// Whether a `--kind` is not built in, so that only the keys can show what it means.
+    pub(super) fn has_custom_kinds(&self) -> bool {
+        let unused = ObjectFilter::new(b"", &self.kind, None);
+        unused.unknown_kinds().is_some()
+    }
+
     /// The filter of `--kind` and `--kubernetes-namespace`. It is shared, because it learns which kinds exist.
-    pub(super) fn objects(&self, prefix: &[u8]) -> Arc<Mutex<ObjectFilter>> {
+    pub(super) fn objects(&self, prefix: &[u8]) -> Objects {
         let namespace = self.kubernetes_namespace.as_deref();
         Arc::new(Mutex::new(ObjectFilter::new(prefix, &self.kind, namespace)))
     }
@@ -46,7 +54,7 @@ impl Filter {
     /// Returns whether to restore a key with a value, or the reason why that is unknown.
     pub(super) fn predicate(
         &self,
-        objects: Arc<Mutex<ObjectFilter>>,
+        objects: Objects,
     ) -> impl Fn(&[u8], Option<&[u8]>) -> Result<bool, String> + use<> {
         let (include, exclude) = (self.include.clone(), self.exclude.clone());
         move |key, value| {

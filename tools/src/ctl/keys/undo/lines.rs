@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, BufReader, BufWriter, Read, Write as _};
+use std::ops::Bound;
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 use std::sync::Arc;
@@ -234,22 +235,27 @@ impl Lines {
     }
 
     /// A file may lack keys that existed, so only its own keys are compared with the cluster.
-    pub(crate) fn into_source(self) -> (Selection, Source) {
+    pub(crate) fn into_source(self) -> (Selection, impl Fn() -> Source + Send + Sync) {
         let keys = Selection::Keys(Arc::new(self.pairs.keys().cloned().collect()));
-        let pairs = self.pairs.into_iter().map(move |(key, spooled)| {
-            let mut value = vec![0; spooled.len];
-            self.values
-                .get_ref()
-                .read_exact_at(&mut value, spooled.offset)?;
-            Ok(KeyValue {
-                key,
-                value: value.into(),
-                lease: spooled.lease,
-                mod_revision: spooled.revision,
-                ..KeyValue::default()
-            })
-        });
-        (keys, Source::pairs(pairs))
+        let (pairs, values) = (Arc::new(self.pairs), Arc::new(self.values));
+        let source = move || {
+            let (pairs, values) = (Arc::clone(&pairs), Arc::clone(&values));
+            let mut after = Bound::<Bytes>::Unbounded;
+            Source::pairs(std::iter::from_fn(move || {
+                let (key, spooled) = pairs.range((after.clone(), Bound::Unbounded)).next()?;
+                after = Bound::Excluded(key.clone());
+                let mut value = vec![0; spooled.len];
+                let read = values.get_ref().read_exact_at(&mut value, spooled.offset);
+                Some(read.map(|()| KeyValue {
+                    key: key.clone(),
+                    value: value.into(),
+                    lease: spooled.lease,
+                    mod_revision: spooled.revision,
+                    ..KeyValue::default()
+                }))
+            }))
+        };
+        (keys, source)
     }
 }
 

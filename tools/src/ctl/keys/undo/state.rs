@@ -2,6 +2,7 @@
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader, BufWriter, Read as _, Seek as _, Write as _};
 use std::path::Path;
+use std::sync::Arc;
 
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
@@ -9,7 +10,7 @@ use prost::Message as _;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::RangeRequest;
 use varve_client::proto::mvccpb::KeyValue;
-use varve_client::undo::{Selection, Source};
+use varve_client::undo::{self, Options, Selection, Source, Undo};
 use varve_mvcc::{RangeOptions, Store};
 
 use super::lineage::{self, Lineage};
@@ -19,11 +20,19 @@ use crate::ctl::output::{tell, text};
 
 const PAGE_KEYS: i64 = 64;
 
+/// An old state. Each call reads it from the start, and ends the previous read.
+pub(super) type State = Box<dyn Fn() -> io::Result<Source> + Send + Sync>;
+
+/// The state at a revision in the server's history.
+pub(super) fn at_revision(revision: i64) -> State {
+    Box::new(move || Ok(Source::revision(revision)))
+}
+
 /// The states to compare with the current one.
 pub(super) struct Sources {
     pub(super) keys: Selection,
-    pub(super) old: Source,
-    pub(super) until: Option<Source>,
+    pub(super) old: State,
+    pub(super) until: Option<State>,
     /// The revision of `old`. A file of JSON records has none.
     pub(super) revision: Option<i64>,
     /// The history that was used, with `--archive`.
@@ -35,7 +44,7 @@ pub(super) struct Sources {
 }
 
 impl Sources {
-    pub(super) fn new(keys: Selection, old: Source, revision: Option<i64>) -> Self {
+    pub(super) fn new(keys: Selection, old: State, revision: Option<i64>) -> Self {
         Self {
             keys,
             old,
@@ -45,6 +54,20 @@ impl Sources {
             is_foreign: false,
             skipped: Vec::new(),
             has_deletions: false,
+        }
+    }
+
+    /// Starts a pass over the keys.
+    pub(super) async fn start(
+        &self,
+        client: &Client,
+        options: Options,
+    ) -> Result<Undo, undo::Error> {
+        let open = |state: &State| state().map_err(|error| undo::Error::Source(error.to_string()));
+        let (keys, old) = (self.keys.clone(), open(&self.old)?);
+        match self.until.as_ref().map(open).transpose()? {
+            Some(until) => Undo::start_until(client, keys, old, until, options).await,
+            None => Undo::start(client, keys, old, options).await,
         }
     }
 
@@ -99,17 +122,20 @@ impl Extractor {
         store: &Store,
         revision: i64,
         temp_dir: &Path,
-    ) -> Result<Source> {
+    ) -> Result<State> {
         if !self.is_foreign {
             self.check_lineage(store, revision)?;
         }
         let file = export(store, revision, temp_dir, &self.keys)
             .context("failed to copy the restored keys")?;
         store.close()?;
-        let mut file = BufReader::new(file);
-        Ok(Source::pairs(std::iter::from_fn(move || {
-            read_pair(&mut file).transpose()
-        })))
+        let file = Arc::new(file);
+        Ok(Box::new(move || {
+            let mut file = BufReader::new(Arc::clone(&file));
+            file.rewind()?;
+            let pairs = std::iter::from_fn(move || read_pair(&mut file).transpose());
+            Ok(Source::pairs(pairs))
+        }))
     }
 
     fn check_lineage(&mut self, store: &Store, revision: i64) -> Result<()> {
@@ -153,12 +179,10 @@ fn export(store: &Store, revision: i64, dir: &Path, keys: &Selection) -> Result<
         let last = KeyValue::decode(last.clone())?;
         options.key = [&last.key, &b"\0"[..]].concat().into();
     }
-    let mut file = file.into_inner()?;
-    file.rewind()?;
-    Ok(file)
+    Ok(file.into_inner()?)
 }
 
-fn read_pair(file: &mut BufReader<File>) -> io::Result<Option<KeyValue>> {
+fn read_pair(file: &mut BufReader<Arc<File>>) -> io::Result<Option<KeyValue>> {
     if file.fill_buf()?.is_empty() {
         return Ok(None);
     }
