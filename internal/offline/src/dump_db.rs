@@ -98,8 +98,8 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
         }
         Command::Check { path, json } => check::run(&open_pages(path)?, *json, console),
         Command::Index { path, json } => {
-            let db = DbFile::locate_with_log(path, cli.timeout, watched)?;
-            index::run(&db, *json, console)
+            let locate = || DbFile::locate_with_log(path, cli.timeout, watched);
+            index::run(locate, *json, console)
         }
         Command::Pages { path } => pages::list(&open_pages(path)?, console),
         Command::Page { path, ids } => pages::show(&open_pages(path)?, ids, console),

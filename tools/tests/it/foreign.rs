@@ -1,13 +1,19 @@
 //! Other programs' bbolt files.
 use std::path::Path;
 
+use prost::Message as _;
 use varve_backend::bbolt::{BUCKET_FLAG, BucketHeader, Meta, NO_FREELIST, PageBuilder};
+use varve_backend::{Batch, Engine as _};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_mvcc::{Revision, RowKey, schema};
+use varve_proto::mvccpb::KeyValue;
+use varve_vfs::RealFs;
 
 use crate::tool::{Run, run_in};
 
 const PAGE_BYTES: usize = 4096;
 
-/// Writes a file in which `outer` has a pair and a bucket with a binary name, which has another pair.
+/// Writes a file in which `outer` has pairs and a bucket with a binary name, which has another pair.
 fn write(dir: &Path, outer: &[u8]) {
     let bucket = |root| BucketHeader { root, sequence: 0 }.encode();
     let leaf = |id, elements: &[(u32, &[u8], &[u8])]| {
@@ -36,6 +42,9 @@ fn write(dir: &Path, outer: &[u8]) {
         &[
             (BUCKET_FLAG, b"\0/\xff", &bucket(4)),
             (0, b"term", b"\xffone"),
+            // These have the form of a revision.
+            (0, b"user:001_20260101", b""),
+            (0, b"user:002_20260101", b"alice"),
         ],
     ));
     file.extend(leaf(4, &[(0, b"image", b"nginx")]));
@@ -102,5 +111,37 @@ fn an_intact_file_is_never_called_damaged_even_if_it_uses_etcds_bucket_names() {
                 assert!(!text.contains(word), "{outer}: {line}: {text}");
             }
         }
+    }
+}
+
+#[test]
+fn a_file_with_any_sign_of_etcd_is_still_called_corrupt() {
+    let key = |main| RowKey::put(Revision::new(main, 0)).encode();
+    let row = KeyValue {
+        key: "a".into(),
+        create_revision: 3,
+        mod_revision: 3,
+        version: 1,
+        ..KeyValue::default()
+    };
+    for (bucket, name, value) in [
+        (schema::KEY, key(3), row.encode_to_vec()),
+        (schema::META, "consistent_index".into(), vec![0; 8]),
+        // No record is intact, but the buckets and the keys are etcd's.
+        (schema::META, "term".into(), vec![0; 8]),
+    ] {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("db");
+        let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+        let mut batch = Batch::default();
+        for main in [2, 4] {
+            batch.put(schema::KEY, key(main), vec![0xff; 20].into());
+        }
+        batch.put(bucket, name, value.into());
+        engine.commit(&batch).unwrap();
+        drop(engine);
+        let run = tool(dir.path(), "etcd-dump-db check db");
+        assert_eq!(run.code, Some(1), "{bucket:?}: {run:?}");
+        assert!(!run.err.contains("etcd data"), "{bucket:?}: {run:?}");
     }
 }

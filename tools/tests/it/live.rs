@@ -1,14 +1,17 @@
 //! The tools beside a member at work: they never fail, never keep it from working, and see what it did.
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value as Json;
+use varve_mvcc::{Db, EngineKind};
 use varve_proto::raftpb::{Entry, HardState};
 use varve_vfs::RealFs;
 use varve_wal::{Wal, WalOptions};
 
 use crate::against_etcd::Etcd;
 use crate::tool::{Run, run, run_in};
+use crate::undo::Operator;
 
 /// Everything the tools can be asked about a data directory.
 const COMMANDS: [(&str, &[&str]); 12] = [
@@ -54,6 +57,55 @@ fn a_new_member_has_committed_its_buckets_before_its_first_write() {
         .unwrap();
     let found = run("etcd-dump-db", &["list-bucket"], server.data_dir());
     assert!(found.out.lines().any(|name| name == "key"), "{found:?}");
+}
+
+#[test]
+fn the_index_of_a_busy_lsm_member_is_verified() {
+    let dir = tempfile::tempdir().unwrap();
+    // The first run has no index file, and leaves one for the second.
+    for expected in ["MISSING", "OK"] {
+        let server = varve_server::Server::builder()
+            .data_dir(dir.path().join("data"))
+            .flag("backend", "lsm")
+            .flag("backend-batch-limit", "1")
+            .flag("unsafe-no-fsync", true)
+            .start()
+            .unwrap();
+        let operator = Operator::of(&server);
+        let write = |n: u32| operator.put(varve_client::put(n.to_string(), "x"));
+        (0..1100).for_each(write);
+        verify_index_beside(server.data_dir(), write, expected);
+    }
+}
+
+#[test]
+fn an_index_that_is_being_rewritten_is_verified() {
+    for engine in [EngineKind::Btree, EngineKind::Lsm] {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Db::options().engine(engine).index_memory(1 << 20);
+        let db = options.open(dir.path()).unwrap();
+        let write = |n: u32| {
+            let key = |i: u32| format!("{:0200}", (n * 50 + i * 7919) % 5000);
+            db.transaction(|tx| (0..50).try_for_each(|i| tx.put(key(i), "")))
+                .unwrap();
+        };
+        (0..100).for_each(write);
+        verify_index_beside(dir.path(), write, "OK");
+    }
+}
+
+fn verify_index_beside(path: &Path, write: impl Fn(u32) + Sync, verdict: &str) {
+    let stop = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&stop);
+        let numbers = (0..).take_while(|_| !stop.load(Ordering::Relaxed));
+        scope.spawn(|| numbers.for_each(&write));
+        for _ in 0..5 {
+            let found = run("etcd-dump-db", &["--timeout", "60s", "index"], path);
+            let is_expected = found.out.starts_with(verdict);
+            assert!(found.code == Some(0) && is_expected, "{found:?}");
+        }
+    });
 }
 
 fn inspect_under_load(etcd: &Etcd) {

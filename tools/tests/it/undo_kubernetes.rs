@@ -125,6 +125,7 @@ fn compressed_objects_are_ordered_and_kinds_are_selected() {
     store(&operator, "x.io/mice/shop/a", ENCRYPTED);
     let undo = undo_command(&operator);
     operator.ok("ctl del /registry/ --prefix");
+    let deleted = operator.revision();
 
     operator.fails(
         1,
@@ -132,7 +133,14 @@ fn compressed_objects_are_ordered_and_kinds_are_selected() {
         "PLURAL.GROUP",
     );
     let short_name = format!("ctl {undo} --kind Pod,pvc --exclude */mice/*");
-    operator.fails(1, &short_name, "\"pvc\" is not built in");
+    for flag in ["", "--apply"] {
+        operator.fails(
+            1,
+            &format!("{short_name} {flag}"),
+            "\"pvc\" is not built in",
+        );
+    }
+    assert_eq!(operator.revision(), deleted, "nothing was written");
     let preview = operator.json(0, &format!("{undo} --kind mice.x.io"));
     assert_eq!(outcomes(&preview), "/registry/x.io/mice/shop/a:restore");
     let preview = operator.json(0, &format!("{undo} --kind Pod,statefulsets"));
@@ -142,6 +150,44 @@ fn compressed_objects_are_ordered_and_kinds_are_selected() {
         outcomes(&applied),
         "/registry/statefulsets/shop/web:restore /registry/pods/shop/web-0:restore"
     );
+}
+
+#[test]
+fn a_file_is_checked_for_custom_kinds_and_then_restored() {
+    let (server, dir) = (Etcd::varve(), tempfile::tempdir().unwrap());
+    let operator = Operator::new(server.endpoint());
+    store(&operator, "pods/shop/a", &object("Pod", "a", &[]));
+    for (path, kind) in [("mice/shop/a", "Mouse"), ("apps/other/a", "App")] {
+        let custom = json!({"apiVersion": "x.io/v1", "kind": kind, "metadata": {"uid": kind}});
+        store(
+            &operator,
+            &format!("x.io/{path}"),
+            custom.to_string().as_bytes(),
+        );
+    }
+    let cd = format!("cd '{}'", dir.path().display());
+    operator.ok(&format!(
+        "{cd}; ctl snapshot save snapshot; ctl export > export"
+    ));
+    for source in ["snapshot", "export"] {
+        operator.ok("ctl del /registry/ --prefix");
+        let undo = format!(
+            "{cd}; ctl undo /registry/ --prefix --from {source} --kubernetes-namespace shop --read-back-after 0s --apply"
+        );
+        operator.fails(
+            1,
+            &format!("{undo} --kind Pod,Mose"),
+            "\"mose\" is not built in",
+        );
+        assert_eq!(operator.listing("/registry/"), "");
+        // A kind is known even if only another namespace has it.
+        operator.ok(&format!("{undo} --kind Pod,Mouse,App"));
+        let keys = operator.ok("ctl get /registry/ --prefix --keys-only");
+        assert_eq!(
+            keys,
+            "/registry/pods/shop/a\n\n/registry/x.io/mice/shop/a\n\n"
+        );
+    }
 }
 
 #[test]
@@ -187,6 +233,27 @@ fn the_dump_tools_select_objects_and_report_what_they_leave_out() {
     let manifest = |kind, name| {
         format!("---\napiVersion: v1\nkind: {kind}\nmetadata:\n  name: {name}\n  namespace: shop\n")
     };
+
+    let rows = run(
+        "etcd-dump-db",
+        "iterate-bucket --kind configmaps data key",
+        0,
+    )
+    .out;
+    assert!(
+        rows.lines().count() == 2 && rows.matches("/configmaps/shop/a").count() == 2,
+        "{rows}"
+    );
+    assert!(
+        run("etcd-dump-db", "iterate-bucket --kind pods data meta", 1)
+            .err
+            .contains("only to the bucket")
+    );
+    let diff =
+        |flags: &str, code| run("etcd-dump-db", &format!("diff {flags} data data"), code).err;
+    assert!(diff("--namespace other", 0).contains(" 2 identical"));
+    assert!(diff("--kind pods,secrets --namespace other", 0).contains(" 1 identical"));
+    assert!(diff("--kind Mouse", 1).contains("the result is incomplete"));
 
     let shop = get("--namespace shop -o yaml", 1);
     assert_eq!(

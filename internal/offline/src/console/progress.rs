@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
 use varve_state::directory::read_only::ReadOnlyFs;
-use varve_vfs::{DynFs, RealFs};
+use varve_vfs::DynFs;
 
 /// Work shorter than this shows no bar.
 const PATIENCE: Duration = Duration::from_millis(500);
@@ -56,11 +56,6 @@ impl Progress {
             bar.set_style(ProgressStyle::default_bar());
         }
         progress
-    }
-
-    /// The real file system, whose reads advance this bar.
-    pub(crate) fn of_reads(self) -> ReadOnlyFs {
-        self.of_reads_in(RealFs::shared())
     }
 
     /// A view of `fs`, whose reads advance this bar.

@@ -160,6 +160,8 @@ pub(super) struct Iterate {
     /// Maximum number of key-value pairs (0 is no limit)
     #[arg(long, default_value_t = 0)]
     pub(super) limit: u64,
+    #[command(flatten)]
+    pub(super) objects: ObjectFlags,
     /// Decode etcd's protobuf records
     #[arg(long)]
     pub(super) decode: bool,
@@ -244,6 +246,8 @@ pub(super) struct Diff {
     /// Compare only keys with this prefix
     #[arg(long)]
     pub(super) prefix: Option<OsString>,
+    #[command(flatten)]
+    pub(super) objects: ObjectFlags,
     /// Compare only keys, at this revision of both databases (0 is the latest of each)
     #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(i64).range(0..))]
     pub(super) rev: i64,
@@ -258,7 +262,11 @@ pub(super) struct Diff {
 impl Diff {
     /// The other state has neither prefixes nor revisions.
     pub(super) fn is_keys_only(&self) -> bool {
-        self.keys_only || self.prefix.is_some() || self.rev != 0 || self.values_only
+        self.keys_only
+            || self.prefix.is_some()
+            || self.rev != 0
+            || self.values_only
+            || self.objects.is_set()
     }
 }
 

@@ -1,7 +1,10 @@
 //! Names of buckets, and what is in one.
-use anyhow::{Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
+use prost::Message as _;
 use serde_json::json;
 use varve_backend_btree::Element;
+use varve_mvcc::schema;
+use varve_proto::mvccpb::KeyValue;
 
 use super::args::Iterate;
 use super::file::DbFile;
@@ -11,6 +14,7 @@ use super::{decode, nested};
 use crate::console::Console;
 use crate::go_text::printable;
 use crate::json_text::bytes_value;
+use crate::objects;
 
 /// Prints the names of all buckets.
 pub(super) fn list(file: &DbFile, json: bool, console: &mut Console<'_>) -> Result<bool> {
@@ -37,6 +41,11 @@ pub(super) fn list(file: &DbFile, json: bool, console: &mut Console<'_>) -> Resu
 pub(super) fn iterate(file: &DbFile, args: &Iterate, console: &mut Console<'_>) -> Result<bool> {
     let path = nested::parse(&args.bucket, args.hex)?;
     let bucket = &path.join(&b'/')[..];
+    let mut filter = args.objects.filter();
+    ensure!(
+        !filter.is_set() || bucket == schema::KEY.as_bytes(),
+        "--kind and --namespace apply only to the bucket \"key\""
+    );
     let names = file.look(|snapshot| snapshot.buckets())?;
     let is_top_level = path.len() == 1 && names.iter().any(|name| name == bucket);
     // The damage of a top-level bucket is reported after the pairs that precede it.
@@ -63,6 +72,13 @@ pub(super) fn iterate(file: &DbFile, args: &Iterate, console: &mut Console<'_>) 
         limit => limit,
     };
     while let Some((key, value)) = next()? {
+        if filter.is_set() {
+            let row = KeyValue::decode(value.clone()).context("failed to decode a row")?;
+            // A deletion has no value.
+            if !filter.selects(&row.key, Some(&row.value[..]).filter(|it| !it.is_empty())) {
+                continue;
+            }
+        }
         if args.json {
             let mut object = json!({"bucket": bytes_value(bucket), "key": bytes_value(&key)});
             match args
@@ -73,7 +89,7 @@ pub(super) fn iterate(file: &DbFile, args: &Iterate, console: &mut Console<'_>) 
                 Some(decoded) => object = decoded,
                 None => object["value"] = bytes_value(&value),
             }
-            let is_alarm = args.decode && bucket == varve_mvcc::schema::ALARM.as_bytes();
+            let is_alarm = args.decode && bucket == schema::ALARM.as_bytes();
             if let Some((alarm, member)) = is_alarm.then(|| decode::alarm(&key)).flatten() {
                 object["alarm"] = json!(alarm);
                 object["member_id"] = json!(member);
@@ -91,5 +107,5 @@ pub(super) fn iterate(file: &DbFile, args: &Iterate, console: &mut Console<'_>) 
             break;
         }
     }
-    Ok(true)
+    objects::is_complete(&filter, console)
 }

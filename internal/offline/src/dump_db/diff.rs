@@ -45,7 +45,7 @@ pub(super) fn run(cli: &Cli, args: &Diff, console: &mut Console<'_>) -> Result<b
     if let Some(input) = inputs.iter().find(|input| is_wal(input)) {
         ensure!(
             !args.is_keys_only(),
-            "{} is a WAL, so --keys-only, --prefix, --rev and --values-only do not apply",
+            "{} is a WAL, so --keys-only, --prefix, --kind, --namespace, --rev and --values-only do not apply",
             input.path.display()
         );
         let [first, second] = inputs.each_ref().map(|input| {

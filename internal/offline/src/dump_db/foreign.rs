@@ -2,8 +2,20 @@
 use varve_backend::{Direction, KeyRange, Result, Snapshot};
 use varve_mvcc::{RowKey, schema};
 
+use super::recover::{META_SESSION, is_valid};
+
 /// Other programs also name a bucket `meta`, `key` or `members`, but not this many.
 const CONCLUSIVE_BUCKETS: usize = 5;
+/// `term` and `storageVersion` are left out, because other programs may use them too.
+const OWN_META_KEYS: [&str; 5] = [
+    schema::META_CONSISTENT_INDEX,
+    schema::META_CONF_STATE,
+    schema::META_SCHEDULED_COMPACT,
+    schema::META_FINISHED_COMPACT,
+    META_SESSION,
+];
+/// The rows that are examined at each end of the `key` bucket.
+const SAMPLED_ROWS: usize = 64;
 
 /// The number of etcd's bucket names that a database uses.
 pub(super) fn known_buckets(tree: &dyn Snapshot) -> Result<usize> {
@@ -18,23 +30,31 @@ pub(super) fn is_foreign(tree: &dyn Snapshot) -> Result<bool> {
     if known >= CONCLUSIVE_BUCKETS {
         return Ok(false);
     }
-    for name in [schema::META_CONSISTENT_INDEX, schema::META_FINISHED_COMPACT] {
+    for name in OWN_META_KEYS {
         if tree.get(schema::META, name.as_bytes())?.is_some() {
             return Ok(false);
         }
     }
-    let first_key = |bucket, direction| -> Result<_> {
-        let pair = tree.scan(bucket, &KeyRange::all(), direction)?.next()?;
-        Ok(pair.map(|(key, _)| key))
-    };
+    let has_other_buckets = tree.buckets()?.len() > known;
+    let has_own_layout = !has_other_buckets && tree.has_bucket(schema::META)?;
     for direction in [Direction::Forward, Direction::Backward] {
-        if first_key(schema::KEY, direction)?.is_some_and(|key| RowKey::decode(&key).is_ok()) {
-            return Ok(false);
+        let mut rows = tree.scan(schema::KEY, &KeyRange::all(), direction)?;
+        for _ in 0..SAMPLED_ROWS {
+            let Some((key, value)) = rows.next()? else {
+                break;
+            };
+            // Any program's key can look like a revision, so that counts only among etcd's buckets.
+            let is_revision = RowKey::decode(&key).is_ok_and(|row| row.encode() == key);
+            let is_row = !value.is_empty() && is_valid(schema::KEY, &key, &value);
+            if is_row || is_revision && has_own_layout {
+                return Ok(false);
+            }
         }
     }
-    let mut has_data = tree.buckets()?.len() > known;
+    let mut has_data = has_other_buckets;
     for bucket in schema::ALL_BUCKETS {
-        has_data |= first_key(bucket, Direction::Forward)?.is_some();
+        let mut pairs = tree.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        has_data |= pairs.next()?.is_some();
     }
     Ok(has_data)
 }

@@ -84,8 +84,8 @@ pub(super) fn freeze(
     }
 }
 
-/// The checksum file only grows, or is replaced, so an open one keeps its commits.
-fn copy_all(file: &dyn File, temp_dir: Option<&Path>) -> Result<TempFile> {
+/// Copies a side file. The checksum file only grows, or is replaced, so an open one keeps its commits.
+pub(super) fn copy_all(file: &dyn File, temp_dir: Option<&Path>) -> Result<TempFile> {
     let (copy, mut block, mut at) = (TempFile::create(temp_dir)?, vec![0; 1 << 20], 0);
     while let read @ 1.. = file.read_at(&mut block, at)? {
         copy.write_at(&block[..read], at)?;

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, Result};
 use varve_backend::{Engine as _, Snapshot};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_vfs::{DynFs, RealFs};
 
 use crate::console::Progress;
 
@@ -60,14 +61,16 @@ impl Store {
 
     pub(super) fn engine(&self) -> Result<&LsmEngine> {
         if self.engine.get().is_none() {
-            let opened = self.open()?;
+            let opened = self.open(&RealFs::shared())?;
             return Ok(self.engine.get_or_init(|| opened));
         }
         Ok(self.engine.get().expect("it was just there"))
     }
 
+    /// Opens the newest commit in `fs`.
+    ///
     /// Errors: damage in files that hold still; the system's.
-    fn open(&self) -> Result<LsmEngine> {
+    pub(super) fn open(&self, fs: &DynFs) -> Result<LsmEngine> {
         let started = Instant::now();
         loop {
             let before = self.files()?;
@@ -78,7 +81,9 @@ impl Store {
                 background: false,
                 ..LsmOptions::default()
             };
-            let fs = Progress::new(self.watched, total).of_reads().shared();
+            let fs = Progress::new(self.watched, total)
+                .of_reads_in(fs.clone())
+                .shared();
             let error = match LsmEngine::open(fs, &self.dir, options) {
                 Ok(engine) => return Ok(engine),
                 Err(error) => error,

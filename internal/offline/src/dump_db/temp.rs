@@ -55,8 +55,10 @@ impl TempFile {
     }
 
     /// A view of `fs` in which `path` leads to this file.
-    pub(super) fn mount(self, fs: DynFs, path: &Path) -> DynFs {
-        ReadOnlyFs::new(fs).with_open_file(path, self.file).shared()
+    pub(super) fn mount(&self, fs: DynFs, path: &Path) -> DynFs {
+        ReadOnlyFs::new(fs)
+            .with_open_file(path, Arc::clone(&self.file))
+            .shared()
     }
 
     fn check(&self, result: io::Result<()>) -> Result<()> {

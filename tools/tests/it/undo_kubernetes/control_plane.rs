@@ -89,6 +89,23 @@ fn delete_and_restore(server: &Path) {
     cluster.run("kubectl create ns marker; kubectl delete --timeout 2m ns/marker");
     cluster.wait_for_collector();
     assert_eq!(cluster.run(&listing), before);
+    rebind_retained_volume(&cluster, names[0], "volume-0");
+}
+
+/// Applies a claim's manifest beside its retained volume, and frees the volume with the guide's command.
+fn rebind_retained_volume(cluster: &Cluster, claim: &str, volume: &str) {
+    let phase = |phase| format!("'--for=jsonpath={{.status.phase}}={phase}'");
+    cluster.run(&format!("kubectl delete --timeout 2m pvc/{claim}"));
+    cluster.wait(&format!("{} pv/{volume}", phase("Released")));
+    cluster.run(&format!(
+        "'{}' get -o yaml backup.db.gz /registry/persistentvolumeclaims/default/{claim} | kubectl apply --validate=false -f -",
+        program("etcd-dump-db").display()
+    ));
+    let guide = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/guide/src/forensics.md");
+    let guide = std::fs::read_to_string(guide).unwrap();
+    let patch = guide.split('`').find(|it| it.starts_with("kubectl patch"));
+    cluster.run(&patch.unwrap().replace("NAME", volume));
+    cluster.wait(&format!("{} pv/{volume} pvc/{claim}", phase("Bound")));
 }
 
 /// A namespace with contents, a CRD, and a claim with its volume.

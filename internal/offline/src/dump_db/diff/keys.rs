@@ -1,9 +1,11 @@
 //! Compares the live keys of two databases, which may use different engines.
+use std::cell::RefCell;
 use std::collections::BTreeSet;
 
 use anyhow::Result;
 use serde_json::{Value as Json, json};
 use sha2::{Digest as _, Sha256};
+use varve_kubernetes::Filter;
 use varve_proto::mvccpb::KeyValue;
 
 use crate::console::Console;
@@ -14,6 +16,7 @@ use crate::dump_db::recover::{self, plural};
 use crate::go_text::{go_quoted, hex};
 use crate::id::Id;
 use crate::json_text::bytes_value;
+use crate::objects;
 
 /// A key's state, with a digest in place of the value.
 #[derive(Debug)]
@@ -82,7 +85,12 @@ struct Side {
 }
 
 impl Side {
-    fn read(db: &DbFile, args: &Diff, console: &mut Console<'_>) -> Result<Self> {
+    fn read(
+        db: &DbFile,
+        args: &Diff,
+        filter: &RefCell<Filter>,
+        console: &mut Console<'_>,
+    ) -> Result<Self> {
         let prefix = args
             .prefix
             .as_deref()
@@ -90,7 +98,11 @@ impl Side {
             .as_encoded_bytes();
         let (keys, recovered) = recover::fold(db, |keys: &mut Latest<_>, row| {
             let is_visible = args.rev == 0 || row.key.revision.main <= args.rev;
-            if is_visible && row.kv.key.starts_with(prefix) {
+            let (key, value) = (
+                &row.kv.key,
+                (!row.key.tombstone).then_some(&row.kv.value[..]),
+            );
+            if is_visible && key.starts_with(prefix) && filter.borrow_mut().selects(key, value) {
                 keys.add(&row, || State::of(&row.kv));
             }
         })?;
@@ -114,8 +126,9 @@ impl Side {
 
 /// Returns false if the databases differ or one is corrupt.
 pub(super) fn run(dbs: [&DbFile; 2], args: &Diff, console: &mut Console<'_>) -> Result<bool> {
-    let first = Side::read(dbs[0], args, console)?;
-    let second = Side::read(dbs[1], args, console)?;
+    let filter = RefCell::new(args.objects.filter());
+    let first = Side::read(dbs[0], args, &filter, console)?;
+    let second = Side::read(dbs[1], args, &filter, console)?;
     let keys = first.keys.live().chain(second.keys.live());
     let keys: BTreeSet<_> = keys.map(|(key, _)| key).collect();
     let (mut removed, mut added, mut changed) = (0, 0, 0);
@@ -155,5 +168,6 @@ pub(super) fn run(dbs: [&DbFile; 2], args: &Diff, console: &mut Console<'_>) -> 
         "compared revision {} with revision {}: {removed} removed, {added} added, {changed} changed, {same} identical",
         first.revision, second.revision
     ))?;
-    Ok(same == keys.len() && first.is_intact && second.is_intact)
+    let is_complete = objects::is_complete(&filter.into_inner(), console)?;
+    Ok(same == keys.len() && is_complete && first.is_intact && second.is_intact)
 }
