@@ -109,6 +109,7 @@ pub struct Config {
     pub(crate) tls_limits: varve_tls::TlsFiles,
     /// The etcd flags that `--certs-dir`, `--advertise-host` and `--join` have set.
     pub(crate) implied_flags: varve_settings::certs_dir::Implied,
+    pub(crate) origin: Origin,
     /// Whether the operator has chosen the advertised peer URLs. A default can follow the host's address, or a free port.
     pub(crate) has_fixed_peer_urls: bool,
     /// Validity period of self-signed certificates, in years.
@@ -254,6 +255,21 @@ pub struct Config {
     pub unsafe_no_fsync: bool,
 }
 
+/// Where the settings came from, so that advice can say where to change them.
+#[derive(Clone)]
+pub(crate) struct Origin {
+    file: Option<PathBuf>,
+    /// Names of the flags that override the file's keys.
+    overrides: Vec<String>,
+}
+
+/// Equal settings print the same, whatever their origin.
+impl std::fmt::Debug for Origin {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Origin").finish_non_exhaustive()
+    }
+}
+
 /// Which values are defaults that go by what the data directory holds.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct DependsOnCompat {
@@ -368,6 +384,8 @@ impl Config {
         advice::Subject {
             archive_flags: shell::flags([("from", url), ("archive-key-file", key_file)]),
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
+            config_file: self.origin.file.as_deref().map(advice::absolute),
+            overrides: self.origin.overrides.clone(),
             ..advice::subject(&dir, &self.name, &self.peer_urls(), token)
         }
     }

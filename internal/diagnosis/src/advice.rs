@@ -3,6 +3,7 @@
 //! Each message has at most one [`Remedy`], and names the guide's section for the cases in which that does not help. It has
 //! none if only the operator can tell which data is right.
 use crate::remedy::{Remedy, Subject};
+use crate::shell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Advice {
@@ -16,9 +17,22 @@ impl Advice {
         let command = self.remedy.map(|remedy| remedy.command(member));
         match command.filter(|command| !command.is_empty()) {
             None => self.text.to_owned(),
-            Some(flag) if flag.starts_with("--") => format!("{}. Next flag: {flag}", self.text),
+            Some(flag) if flag.starts_with("--") => {
+                format!("{}. {}", self.text, enable(&flag, member))
+            }
             Some(command) => format!("{}. Next command: {command}", self.text),
         }
+    }
+}
+
+/// Where the member would read the boolean `flag` from.
+fn enable(flag: &str, member: &Subject) -> String {
+    let name = flag.trim_start_matches('-').trim_end_matches("=true");
+    match &member.config_file {
+        Some(file) if !member.overrides.iter().any(|it| it == name) => {
+            format!("Next key in {}: {name}: true", shell::path(file))
+        }
+        _ => format!("Next flag: {flag}"),
     }
 }
 

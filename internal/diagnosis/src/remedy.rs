@@ -8,6 +8,14 @@ use crate::shell;
 /// In the order of what they lose. A message gives the first one that can work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Remedy {
+    /// Only reads.
+    ListAlarms,
+    /// Only reads.
+    ShowSpace,
+    /// Only reads.
+    CompareHashes,
+    /// Only tries to log in.
+    CheckUsers,
     /// Loses nothing.
     Defragment,
     /// Loses nothing.
@@ -60,12 +68,23 @@ pub struct Subject {
     pub move_aside: String,
     /// The storage engine that its flags ask for.
     pub engine: String,
+    /// Its `--config-file`, with which it ignores etcd's flags.
+    pub config_file: Option<PathBuf>,
+    /// The names of the flags on its command line that override that file.
+    pub overrides: Vec<String>,
     pub id: u64,
     pub client_url: String,
+    /// The number of users in its cluster.
+    pub users: usize,
 }
 
 impl Remedy {
-    /// A shell command, or a flag to add to the member's own. Only [`Self::FreeSpace`] has several lines.
+    /// The command of a remedy that needs to know nothing about a member.
+    pub fn for_cluster(self) -> String {
+        self.command(&Subject::default())
+    }
+
+    /// One line for a shell, or a boolean flag to add to the member's own.
     pub fn command(self, member: &Subject) -> String {
         let data = shell::path(&member.data_dir);
         let wal = |flag| match &member.wal_dir {
@@ -73,15 +92,22 @@ impl Remedy {
             None => String::new(),
         };
         let dirs = format!("--data-dir {data}{}", wal("--wal-dir"));
-        // Without a database, a repair cannot detect the engine.
-        let engine = if member.engine == "lsm" {
-            " --backend lsm"
-        } else {
-            ""
-        };
-        let new = &member.restore_flags;
+        // Neither a repair nor a restore can detect these. A repair passes them on to the restore that it suggests.
+        let mut server = String::new();
+        if member.engine == "lsm" {
+            server += " --backend lsm";
+        }
+        if let Some(file) = &member.config_file {
+            server += " --config-file ";
+            server += &shell::path(file);
+        }
+        let new = format!("{}{server}", member.restore_flags);
         let bump = format!("--bump-revision {REVISION_BUMP} --mark-compacted");
         match self {
+            Self::ListAlarms => "varvectl alarm list".to_owned(),
+            Self::ShowSpace => "varvectl space".to_owned(),
+            Self::CompareHashes => "varvectl endpoint hashkv --cluster".to_owned(),
+            Self::CheckUsers => format!("varvectl doctor --users {}", member.users),
             Self::Defragment => format!(
                 "varvectl defrag --endpoints {}",
                 shell::word(member.client_url.as_bytes())
@@ -89,8 +115,8 @@ impl Remedy {
             Self::Convert => format!("varve convert --to {} {data}", member.engine),
             Self::AutoRepair => "--auto-repair=true".to_owned(),
             Self::RepairMembers => format!("varveutl repair-members {dirs}"),
-            Self::Repair => format!("varveutl repair {dirs}{engine}"),
-            Self::RebuildFromWal => format!("varveutl repair {dirs}{engine} --from wal"),
+            Self::Repair => format!("varveutl repair {dirs}{server}"),
+            Self::RebuildFromWal => format!("varveutl repair {dirs}{server} --from wal"),
             Self::Rejoin => "--auto-rejoin".to_owned(),
             Self::RemoveMember => format!("varvectl member remove {:x}", member.id),
             Self::MoveAside => member.move_aside.clone(),
@@ -99,16 +125,19 @@ impl Remedy {
                 "varveutl restore --snapshot BACKUP --ignore-database --include-uncommitted {new} {data}{}",
                 wal("--source-wal-dir")
             ),
-            Self::FreeSpace => {
-                "varvectl compaction current --physical\nvarvectl defrag --cluster\nvarvectl alarm disarm".to_owned()
-            }
+            Self::FreeSpace => "varvectl alarm disarm --compact".to_owned(),
             Self::ForceNewCluster => "--force-new-cluster".to_owned(),
             Self::RestoreDatabase => {
                 format!("varveutl snapshot restore {data} --skip-hash-check {bump} {new}")
             }
-            Self::RestoreArchive => format!("varveutl restore {} {new} {bump}", member.archive_flags),
+            Self::RestoreArchive => {
+                format!("varveutl restore {} {new} {bump}", member.archive_flags)
+            }
             Self::RestoreBackup => format!("varveutl snapshot restore BACKUP {bump} {new}"),
-            Self::Salvage => format!("varveutl salvage {data}{} --output salvaged.db", wal("--wal-dir")),
+            Self::Salvage => format!(
+                "varveutl salvage {data}{} --output salvaged.db",
+                wal("--wal-dir")
+            ),
         }
     }
 }

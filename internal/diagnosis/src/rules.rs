@@ -73,7 +73,7 @@ pub struct Finding {
     pub what: String,
     /// What it means; may be empty.
     pub why: String,
-    /// What to do, one step after another. Those that begin with `varvectl` are commands.
+    /// What to do, one step after another. Those that begin with `varvectl` are commands, and come from `Remedy`.
     pub steps: Vec<String>,
     /// The alarm that can be cleared once that is done.
     pub alarm: Option<AlarmMember>,

@@ -155,6 +155,8 @@ macro_rules! settings {
             pub inherited: std::collections::BTreeSet<String>,
             /// Whether the settings came from a configuration file.
             pub from_file: bool,
+            /// Names of the flags on the command line that override the file's keys.
+            pub overrides: Vec<String>,
             /// The error for an unsupported v2 option. It only applies if the v2 API is enabled.
             pub unsupported: Option<$crate::error::ConfigError>,
         }

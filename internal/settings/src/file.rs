@@ -145,6 +145,9 @@ fn configure(
     flags.advertise_client_urls.get_or_insert_default();
     flags.inherited = given;
     flags.from_file = true;
+    flags.config_file = Some(path.to_owned());
+    let overrides = typed.given.iter().filter(|flag| applies_with_file(flag));
+    flags.overrides = overrides.cloned().collect();
     flags.unsupported = unsupported;
     for (flag, value) in without_flag {
         flags.set(flag, &value).map_err(wrong)?;

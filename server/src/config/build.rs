@@ -186,6 +186,10 @@ pub(crate) fn build(
         peer_auto_tls: tls.auto_peer,
         tls_limits: tls.limits,
         implied_flags,
+        origin: super::Origin {
+            file: (flags.config_file.as_ref().filter(|_| flags.from_file)).map(PathBuf::from),
+            overrides: flags.overrides.clone(),
+        },
         has_fixed_peer_urls,
         self_signed_cert_validity: flags.self_signed_cert_validity(),
         raft_read_timeout: flags.raft_read_timeout().max(MIN_RAFT_TIMEOUT),

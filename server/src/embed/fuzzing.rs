@@ -61,7 +61,7 @@ fn run(mut input: &[u8]) -> Fallible<()> {
     std::fs::remove_dir_all(&snap)?;
     // Once the WAL has a snapshot, a start alone does not replay it.
     let files = Files::new(RealFs::shared(), DataDir::new(dir.path(), None));
-    files.carry_out(files.plan(Some(Source::Wal))?)?;
+    files.carry_out(files.plan(Some(Source::Wal), None)?)?;
     start(dir.path())?.shutdown()?;
     assert_eq!(state(&snap)?, applied, "the replay reached another state");
     Ok(())

@@ -276,7 +276,7 @@ impl Process {
     #[doc(hidden)]
     pub fn repair(&self, fs: &DynFs) -> Result<(), StartError> {
         let files = repair(fs, &self.settings, &self.config).files;
-        files.carry_out(files.plan(None)?)
+        files.carry_out(files.plan(None, None)?)
     }
 
     /// What it tells its peers until it runs.

@@ -8,4 +8,5 @@ pub(crate) mod member;
 mod member_arg;
 pub(crate) mod move_leader;
 mod offline;
+mod reclaim;
 pub(crate) mod snapshot;

@@ -330,15 +330,22 @@ impl World {
 }
 
 /// Replaces the target and the identity in a restore command, where advice has placeholders or omits them.
+/// The engine is left out, because the drill converts the database once it is installed.
 fn redirect_restore(command: &Command, target: &Path, identity: &[String]) -> Command {
     let mut redirected = Command::new(command.get_program());
     redirected.current_dir(command.get_current_dir().unwrap_or(target));
     let mut arguments = command.get_args();
     while let Some(argument) = arguments.next() {
         let text = argument.to_string_lossy();
-        if !["--data-dir", "--wal-dir", "--name", "--initial-"]
-            .iter()
-            .any(|flag| text.starts_with(flag))
+        if ![
+            "--data-dir",
+            "--wal-dir",
+            "--name",
+            "--initial-",
+            "--backend",
+        ]
+        .iter()
+        .any(|flag| text.starts_with(flag))
         {
             redirected.arg(argument);
         } else if !text.contains('=') {

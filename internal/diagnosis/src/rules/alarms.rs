@@ -2,7 +2,7 @@
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 
 use super::{Cluster, Examined, Finding};
-use crate::remedy::{Remedy, Subject};
+use crate::remedy::Remedy;
 
 pub(super) fn diagnose(
     members: &[Examined<'_>],
@@ -32,11 +32,10 @@ fn raised(alarm: AlarmMember, members: &[Examined<'_>], cluster: &Cluster) -> Fi
                     cluster.growth
                 ),
             );
-            let commands = Remedy::FreeSpace.command(&Subject::default());
-            let mut steps = vec![
-                "Delete unneeded keys or increase --quota-backend-bytes. The console's Space page and `varvectl doctor` show usage by prefix.",
+            let steps = [
+                "Delete unneeded keys or increase --quota-backend-bytes. Then discard the history, which undo reads, and resume writes:",
+                &Remedy::FreeSpace.for_cluster(),
             ];
-            steps.extend(commands.lines());
             cluster.advise(finding, &steps)
         }
         AlarmType::Corrupt => {
@@ -47,7 +46,7 @@ fn raised(alarm: AlarmMember, members: &[Examined<'_>], cluster: &Cluster) -> Fi
             cluster.advise(
                 finding,
                 &[
-                    "varvectl endpoint hashkv --cluster",
+                    &Remedy::CompareHashes.for_cluster(),
                     "Replace the member whose hash differs. See 'Data inconsistency' in the guide.",
                 ],
             )
@@ -57,7 +56,7 @@ fn raised(alarm: AlarmMember, members: &[Examined<'_>], cluster: &Cluster) -> Fi
                 format!("Member {name} has an unknown alarm"),
                 "The alarm type was introduced in a newer release.",
             );
-            cluster.advise(finding, &["varvectl alarm list"])
+            cluster.advise(finding, &[&Remedy::ListAlarms.for_cluster()])
         }
     }
 }

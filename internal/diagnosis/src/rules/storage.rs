@@ -55,7 +55,7 @@ fn reserve(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     );
     let steps = [
         "Compact the history or delete unneeded keys, or start the member with a larger --quota-backend-bytes. To see usage by prefix:",
-        "varvectl space",
+        &Remedy::ShowSpace.for_cluster(),
     ];
     Some(cluster.advise(finding, &steps))
 }

@@ -202,7 +202,10 @@ fn an_alarm_comes_before_notes_and_can_be_disarmed() {
     ];
     assert_eq!(texts(&found), expected);
     assert_eq!(found[0].alarm, Some(alarm));
-    assert_eq!(found[0].steps.last().unwrap(), "varvectl alarm disarm");
+    assert_eq!(
+        found[0].steps.last().unwrap(),
+        "varvectl alarm disarm --compact"
+    );
 }
 
 #[test]

@@ -1,16 +1,19 @@
 //! The flags that describe the member that a restore creates, and how to start it afterwards.
 use std::path::{Path, PathBuf};
 
-use anyhow::{Error, Result};
+use anyhow::{Context as _, Error, Result};
 use clap::Args;
 use serde_json::json;
 use varve_settings::flags::Flags;
 use varve_settings::identity::{self, DEFAULT_INITIAL_CLUSTER};
 use varve_settings::sources::{self, Request};
-use varve_settings::{Environment, certs_dir};
+use varve_settings::{Environment, certs_dir, parse_engine};
+use varve_state::database::{Database, EngineOptions};
+use varve_state::directory::layout::DataDir;
 use varve_state::directory::shell;
-use varve_state::{Identity, InitialCluster, MemberPlace};
+use varve_state::{EngineKind, Identity, InitialCluster, MemberPlace, StartError};
 use varve_syntax::Url;
+use varve_vfs::RealFs;
 
 use crate::console::Console;
 
@@ -52,6 +55,9 @@ pub(super) struct NewMember {
     /// WAL directory to create [default: member/wal in the data directory]
     #[arg(long, value_name = "DIR")]
     wal_dir: Option<PathBuf>,
+    /// Storage engine of the new database: btree or lsm [default: btree]
+    #[arg(long, value_name = "ENGINE")]
+    backend: Option<String>,
     #[command(flatten)]
     server: ServerFlags,
 }
@@ -193,6 +199,7 @@ pub(super) struct Destination {
     pub(super) place: MemberPlace,
     pub(super) identity: Identity,
     cluster: InitialCluster,
+    engine: Option<EngineKind>,
     derived: Derived,
 }
 
@@ -212,6 +219,7 @@ impl NewMember {
                     "initial-cluster-token",
                     self.initial_cluster_token.as_deref(),
                 ),
+                ("backend", self.backend.as_deref()),
             ],
             data_dir,
             wal_dir: self.wal_dir.as_deref(),
@@ -229,7 +237,9 @@ impl NewMember {
         cluster
             .verify(&member.name, &member.peer_urls)
             .map_err(Error::msg)?;
+        let engine = flags.backend.as_deref().filter(|name| !name.is_empty());
         Ok(Destination {
+            engine: engine.map(parse_engine).transpose()?,
             place: MemberPlace::new(member.data_dir.clone(), member.wal_dir.as_deref()),
             identity: Identity::new(&member.name, &cluster, &flags.initial_cluster_token())
                 .map_err(Error::msg)?,
@@ -248,7 +258,17 @@ impl Destination {
         self.cluster.len() > 1
     }
 
-    pub(super) fn report(&self, console: &mut Console<'_>) -> Result<()> {
+    /// Converts the restored B+tree if the member uses another engine, and prints what to do next.
+    pub(super) fn finish(&self, console: &mut Console<'_>) -> Result<()> {
+        if let Some(engine) = self.engine.filter(|engine| *engine != EngineKind::Btree) {
+            let snap = DataDir::new(self.data_dir(), None).snap;
+            Database::find(&RealFs::shared(), &snap, None, EngineOptions::default())
+                .and_then(|database| database.convert(engine, &mut |_| ()))
+                .with_context(|| {
+                    let command = StartError::conversion(&snap, engine);
+                    format!("failed to convert the restored database (to retry, run `{command}`)")
+                })?;
+        }
         self.derived.report(&self.cluster, console)
     }
 }

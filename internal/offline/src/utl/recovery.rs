@@ -66,7 +66,7 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
             position.index
         ))?;
     }
-    to.report(console)?;
+    to.finish(console)?;
     if is_json {
         writeln!(
             console.out,

@@ -31,6 +31,9 @@ pub struct Repair {
     /// The member's --backend, if its database is missing [default: btree]
     #[arg(long, value_name = "ENGINE")]
     backend: Option<Backend>,
+    /// The member's --config-file, for the restore that this command may suggest
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<PathBuf>,
     /// Carry out the plan [default: show it, change nothing and exit with 2]
     #[arg(long)]
     apply: bool,
@@ -73,7 +76,10 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         Origin::Database => Source::Database,
     });
     let context = || format!("failed to repair {}", root.display());
-    let plan = files.plan(source).map_err(explain).with_context(context)?;
+    let plan = files
+        .plan(source, args.config_file.as_deref())
+        .map_err(explain)
+        .with_context(context)?;
     print_evidence(&plan, console)?;
     let summary = match &plan.remedy {
         Remedy::Nothing => {

@@ -43,7 +43,7 @@ pub(super) fn run(args: &Restore, console: &mut Console<'_>) -> Result<()> {
         source.path.display(),
         data_dir.display()
     ))?;
-    to.report(console)
+    to.finish(console)
 }
 
 /// Writes `source` to `to` as a B+tree file.

@@ -75,7 +75,7 @@ pub(super) fn run(
             position.index
         ))?;
     }
-    to.report(console)?;
+    to.finish(console)?;
     if is_json {
         let restored = json!({
             "revision": position.revision,

@@ -57,7 +57,7 @@ pub fn restore_flags(
 }
 
 /// The operator's shell has another working directory than a service. Without one, the path stays as it was given.
-fn absolute(path: &Path) -> PathBuf {
+pub fn absolute(path: &Path) -> PathBuf {
     let path = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     path.components().collect()
 }

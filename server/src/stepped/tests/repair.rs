@@ -165,7 +165,7 @@ fn an_explicit_repair_is_completed_after_any_crash() {
         let member = Stopped::new(engine);
         let repair = |fs: &SimFs| {
             let files = member.files(fs);
-            files.carry_out(files.plan(Some(Source::Wal))?)
+            files.carry_out(files.plan(Some(Source::Wal), None)?)
         };
         for op in 0.. {
             let mut fs = member.disk_with(None);
@@ -176,7 +176,7 @@ fn an_explicit_repair_is_completed_after_any_crash() {
                 durable::write_file(&fs, &dir.db(), &[0xa5; 8192], 0o600).unwrap();
             }
             fs.sync_everything();
-            let plan = member.files(&fs).plan(None).unwrap();
+            let plan = member.files(&fs).plan(None, None).unwrap();
             assert_eq!(plan.remedy, Remedy::From(Source::Wal));
             fs.fail_at(fs.op_count() + op, Fault::Crash);
             let result = member.files(&fs).carry_out(plan);
@@ -190,7 +190,7 @@ fn an_explicit_repair_is_completed_after_any_crash() {
                 fs.heal();
             }
             assert_eq!(
-                member.files(&fs).plan(None).unwrap().remedy,
+                member.files(&fs).plan(None, None).unwrap().remedy,
                 Remedy::Nothing,
                 "operation {op}"
             );
@@ -249,7 +249,15 @@ fn an_examination_keeps_no_request() {
     let member = Stopped::new(EngineKind::Btree);
     let fs = member.disk_with(None);
     let files = member.files(&fs);
-    assert!(files.plan(None).unwrap().found.scan.entries.is_empty());
+    assert!(
+        files
+            .plan(None, None)
+            .unwrap()
+            .found
+            .scan
+            .entries
+            .is_empty()
+    );
     // Without the `.snap` files, the log is read from its beginning.
     fs.remove_dir_all(&files.dir.snap).unwrap();
     fs.create_dir_all(&files.dir.snap, 0o700).unwrap();

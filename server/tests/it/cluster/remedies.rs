@@ -2,7 +2,10 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use serde_json::Value;
+use serde_json::{Value, json};
+use varve_proto::etcdserverpb::alarm_request::AlarmAction;
+use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use varve_state::directory::advice::{RUNBOOKS, Remedy, Subject};
 
 use super::group::{Group, field, wait_for};
@@ -13,6 +16,7 @@ use crate::harness::{binary, require_varve};
 
 const ALL: [usize; 3] = [0, 1, 2];
 const BTREE: &str = "--backend=btree";
+const LSM: &str = "--backend=lsm";
 const NOT_STRICT: &str = "--strict-reconfig-check=false";
 
 /// The match is exhaustive, so a remedy without a test does not compile.
@@ -34,6 +38,10 @@ macro_rules! remedies {
 }
 
 remedies! {
+    ListAlarms => list_alarms,
+    ShowSpace => show_space,
+    CompareHashes => compare_hashes,
+    CheckUsers => check_users,
     Defragment => defragment,
     Convert => convert,
     AutoRepair => auto_repair,
@@ -105,7 +113,7 @@ fn run(group: &Group, line: &str, code: i32) -> String {
 fn next(message: &str, remedy: Remedy) -> Option<String> {
     let (_, rest) = message.split_once(" in the guide. Next ")?;
     let printed = rest.split_once(": ")?.1.lines().next()?;
-    let template = remedy.command(&Subject::default());
+    let template = remedy.for_cluster();
     let mut words = template.split_whitespace().filter(|word| *word != "''");
     assert!(
         words.all(|word| printed.split(' ').any(|it| it == word)),
@@ -146,8 +154,6 @@ fn restore_and_start(group: &mut Group, command: &str) {
     let (_, flags) = notes.split_once("with: varve ").unwrap();
     let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
     group.seats[0].flags = flags.lines().map(str::to_owned).collect();
-    // A restored directory uses the btree engine.
-    group.seats[0].flags.push(BTREE.to_owned());
     group.restart(0);
     assert_eq!(value(group, 0, "account"), VALUE);
 }
@@ -161,10 +167,11 @@ fn revision(group: &Group) -> u64 {
     field(&group.ctl(&[0], &["get", "account", "-w=json"]), "revision").unwrap()
 }
 
-/// The commands in the finding that mentions `summary`.
-fn doctor(group: &Group, summary: &str) -> Vec<String> {
-    wait_for(summary, || {
-        let report = group.try_ctl(&[0], &["doctor", "-w=json"]).stdout;
+/// The only command in the finding that mentions `summary`.
+fn doctor(group: &Group, flags: &[&str], summary: &str) -> String {
+    let commands: Vec<_> = wait_for(summary, || {
+        let args = [&["doctor", "-w=json"], flags].concat();
+        let report = group.try_ctl(&[0], &args).stdout;
         let report: Value = serde_json::from_slice(&report).ok()?;
         let mut findings = report["findings"].as_array()?.iter();
         let finding = findings.find(|it| it["summary"].as_str().unwrap().contains(summary))?;
@@ -177,7 +184,67 @@ fn doctor(group: &Group, summary: &str) -> Vec<String> {
             .map(str::to_owned)
             .collect();
         (!commands.is_empty()).then_some(commands)
-    })
+    });
+    let [command] = commands.try_into().unwrap();
+    command
+}
+
+fn raise(group: &Group, alarm: AlarmType) {
+    let request = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: u64::from_str_radix(&group.id(0, 0), 16).unwrap(),
+        alarm: alarm.into(),
+    };
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build().unwrap().block_on(async {
+        let endpoint = tonic::transport::Endpoint::from_shared(group.seats[0].client_url());
+        let channel = endpoint.unwrap().connect().await.unwrap();
+        let mut client = MaintenanceClient::new(channel);
+        client.alarm(request).await.unwrap();
+    });
+}
+
+/// `doctor` prints this only for an alarm of a future release.
+fn list_alarms(remedy: Remedy) {
+    let group = cluster(1, &[]);
+    raise(&group, AlarmType::Nospace);
+    let (command, url) = (remedy.for_cluster(), group.seats[0].client_url());
+    let alarms = run(&group, &format!("{command} --endpoints {url}"), 0);
+    assert!(alarms.contains("alarm:NOSPACE"), "{alarms}");
+}
+
+fn show_space(_: Remedy) {
+    let group = cluster(1, &["--quota-backend-bytes=1500000"]);
+    group.ctl(&[0], &["put", "compact_rev_key", "1"]);
+    assert!(!(0..1000).all(|_| put_large(&group)));
+    let report = run(&group, &doctor(&group, &[], "near the quota"), 0);
+    assert!(report.contains("MiB") || report.contains("KiB"), "{report}");
+}
+
+fn compare_hashes(_: Remedy) {
+    let group = cluster(3, &[]);
+    raise(&group, AlarmType::Corrupt);
+    let hashes = run(&group, &doctor(&group, &[], "CORRUPT"), 0);
+    let mut urls = group.seats.iter().map(super::group::Seat::client_url);
+    assert!(urls.all(|url| hashes.contains(&url)), "{hashes}");
+}
+
+fn check_users(_: Remedy) {
+    const INCOMPLETE: &str = "empty passwords is incomplete";
+    let group = cluster(1, &["--bcrypt-cost=4"]);
+    for user in ["root:secret", "other:secret"] {
+        group.ctl(&[0], &["user", "add", user]);
+    }
+    group.ctl(&[0], &["auth", "enable"]);
+    let command = doctor(&group, &["--user=root:secret", "--users=1"], INCOMPLETE);
+    assert!(command.contains(" --users 2 "), "{command}");
+    // Its exit code also depends on the speed of the disk.
+    let output = shell(&group, &format!("ETCDCTL_PASSWORD=secret {command}"));
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert!(
+        report.contains("m0 is the leader") && !report.contains(INCOMPLETE),
+        "{report}"
+    );
 }
 
 /// Incompressible, so that every engine needs the space.
@@ -215,7 +282,7 @@ fn defragment(remedy: Remedy) {
 fn convert(_: Remedy) {
     let mut group = cluster(1, &[BTREE]);
     group.seats[0].stop();
-    group.flags = vec!["--backend=lsm".to_owned()];
+    group.flags = vec![LSM.to_owned()];
     let log = failed_start(&mut group, 0);
     let fatal: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
     let error = fatal["error"].as_str().unwrap();
@@ -252,11 +319,17 @@ fn follow_repair(mut group: Group, remedy: Remedy) {
 }
 
 fn repair(remedy: Remedy) {
-    let mut group = cluster(1, &[BTREE, "--snapshot-count=2"]);
-    wait_logged(&group, 0, "saved snapshot");
-    group.seats[0].stop();
-    std::fs::remove_file(database(&group)).unwrap();
-    follow_repair(group, remedy);
+    for engine in [BTREE, LSM] {
+        let mut group = cluster(1, &[engine, "--snapshot-count=2"]);
+        wait_logged(&group, 0, "saved snapshot");
+        group.seats[0].stop();
+        if engine == LSM {
+            std::fs::remove_dir_all(database(&group).with_file_name("lsm")).unwrap();
+        } else {
+            std::fs::remove_file(database(&group)).unwrap();
+        }
+        follow_repair(group, remedy);
+    }
 }
 
 fn rebuild_from_wal(remedy: Remedy) {
@@ -284,9 +357,7 @@ fn rejoin(remedy: Remedy) {
 fn remove_member(_: Remedy) {
     let mut group = cluster(3, &[NOT_STRICT]);
     group.seats[2].stop();
-    for command in doctor(&group, "m2 is unreachable") {
-        run(&group, &command, 0);
-    }
+    run(&group, &doctor(&group, &[], "m2 is unreachable"), 0);
     let list = group.ctl(&[0], &["member", "list"]);
     assert!(list.lines().count() == 2 && !list.contains("m2"), "{list}");
 }
@@ -375,16 +446,39 @@ fn roll_forward(remedy: Remedy) {
 }
 
 fn free_space(_: Remedy) {
-    let group = cluster(1, &["--quota-backend-bytes=1500000"]);
-    assert!(!(0..1000).all(|_| put_large(&group)));
-    for command in doctor(&group, "NOSPACE") {
+    for engine in [BTREE, LSM] {
+        let group = cluster(3, &[engine, "--quota-backend-bytes=1500000"]);
+        assert!(!(0..1000).all(|_| put_large(&group)));
+        let command = doctor(&group, &[], "NOSPACE");
         run(&group, &command, 0);
+        assert!(put_large(&group));
+        assert_eq!(group.ctl(&[0], &["alarm", "list"]), "");
+
+        // Without the alarm, a repetition must neither cost the history nor disarm another alarm.
+        let before = format!("--rev={}", revision(&group) - 1);
+        raise(&group, AlarmType::Corrupt);
+        assert!(run(&group, &command, 0).contains("nothing was compacted"));
+        assert!(group.ctl(&[0], &["alarm", "list"]).contains("CORRUPT"));
+        group.ctl(&[0], &["alarm", "disarm"]);
+        group.ctl(&[0], &["get", "account", &before]);
     }
-    assert!(put_large(&group));
-    assert_eq!(group.ctl(&[0], &["alarm", "list"]), "");
 }
 
-fn force_new_cluster(remedy: Remedy) {
+#[test]
+fn the_alarm_stays_while_live_keys_exceed_the_quota() {
+    let mut group = cluster(1, &[]);
+    assert!(put_large(&group));
+    group.seats[0].stop();
+    group.flags.push("--quota-backend-bytes=50000".to_owned());
+    group.restart(0);
+    assert!(!put_large(&group));
+    let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
+    assert!(refusal.contains("exceeds the quota"), "{refusal}");
+    assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
+}
+
+/// The only voter, with a WAL that lacks the key `later`.
+fn with_shortened_wal() -> Group {
     let mut group = cluster(1, &[NOT_STRICT]);
     group.ctl(
         &[0],
@@ -404,14 +498,123 @@ fn force_new_cluster(remedy: Remedy) {
     group.seats[0].stop();
     std::fs::remove_dir_all(&wal).unwrap();
     std::fs::rename(&short, &wal).unwrap();
+    group
+}
+
+fn force_new_cluster(remedy: Remedy) {
+    let mut group = with_shortened_wal();
     let flag = advised(&mut group, 0, remedy);
     group.seats[0].flags.push(flag);
     group.restart(0);
     assert_eq!(value(&group, 0, "later"), "x");
 }
 
+/// The keys of the first member's configuration file, which replaces its flags.
+struct ConfigFile(Value);
+
+impl ConfigFile {
+    fn new(group: &mut Group, engine: &str) -> Self {
+        let seat = &group.seats[0];
+        let (client, peer) = (seat.client_url(), seat.peer_url());
+        let mut file = Self(json!({
+            "name": "m0", "data-dir": seat.data_dir, "wal-dir": wal(group, 0), "backend": engine,
+            "listen-client-urls": client, "advertise-client-urls": client,
+            "listen-peer-urls": peer, "initial-advertise-peer-urls": peer,
+        }));
+        file.set(group, "initial-cluster-token: \"tkn\"");
+        group.flags = vec![format!("--config-file={}", Self::path(group).display())];
+        file
+    }
+
+    fn path(group: &Group) -> PathBuf {
+        group.dir.path().join("etcd's.yaml")
+    }
+
+    /// `keys` is `KEY: VALUE, ...`, with values in JSON.
+    fn set(&mut self, group: &Group, keys: &str) {
+        for pair in keys.split(", ") {
+            let (key, value) = pair.split_once(": ").unwrap();
+            self.0[key] = serde_json::from_str(value).unwrap();
+        }
+        std::fs::write(Self::path(group), self.0.to_string()).unwrap();
+    }
+
+    /// Runs a restore, and does what it says.
+    fn restore_and_start(mut self, group: &mut Group, command: &str) {
+        let notes = run(group, command, 0);
+        let (keys, start) = notes
+            .split_once(" in the configuration file, and ")
+            .unwrap();
+        self.set(group, keys.rsplit_once("note: set ").unwrap().1);
+        let (_, flags) = start.split_once("with: varve ").unwrap();
+        let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
+        group.flags = flags.lines().map(str::to_owned).collect();
+        group.restart(0);
+        assert_eq!(value(group, 0, "account"), VALUE);
+    }
+}
+
+/// The advice of the first member's failed start.
+fn last_advice(group: &mut Group) -> String {
+    let log = failed_start(group, 0);
+    let fatal: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
+    fatal["advice"].as_str().unwrap().to_owned()
+}
+
+#[test]
+fn a_member_with_a_configuration_file_is_told_the_key() {
+    let mut group = with_shortened_wal();
+    let mut file = ConfigFile::new(&mut group, "");
+    let advice = last_advice(&mut group);
+    let (_, step) = advice.split_once("Next key in ").expect(&advice);
+    let (path, key) = step.split_once(": ").unwrap();
+    let path = run(&group, &format!("printf %s {path}"), 0);
+    assert_eq!(Path::new(&path), ConfigFile::path(&group));
+    file.set(&group, key);
+    group.restart(0);
+    assert_eq!(value(&group, 0, "later"), "x");
+}
+
+#[test]
+fn a_flag_that_overrides_the_file_is_corrected_by_a_flag() {
+    let mut group = cluster(1, &[]);
+    group.seats[0].stop();
+    assert!(flip(&group.seats[0].data_dir.join("member/snap")) > 0);
+    ConfigFile::new(&mut group, "").set(&group, "auto-repair: false");
+    assert!(last_advice(&mut group).ends_with(": auto-repair: true"));
+    group.flags.push("--auto-repair=false".to_owned());
+    let flag = advised(&mut group, 0, Remedy::AutoRepair);
+    group.flags.push(flag);
+    group.restart(0);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
+fn a_restore_recreates_the_member_of_a_configuration_file() {
+    let mut group = cluster(1, &[LSM]);
+    group.seats[0].stop();
+    assert!(flip(&wal(&group, 0)) > 0);
+    let file = ConfigFile::new(&mut group, "lsm");
+    let command = advised(&mut group, 0, Remedy::RestoreDatabase);
+    file.restore_and_start(&mut group, &command);
+}
+
+#[test]
+fn a_repair_passes_the_file_and_the_engine_on_to_a_restore() {
+    let mut group = with_later_write();
+    group.seats[0].stop();
+    for suffix in ["", "sums"] {
+        std::fs::remove_file(database(&group).with_extension(suffix)).unwrap();
+    }
+    let file = ConfigFile::new(&mut group, "lsm");
+    let repair = advised(&mut group, 0, Remedy::Repair);
+    let command = next(&run(&group, &repair, 1), Remedy::RollForward).unwrap();
+    file.restore_and_start(&mut group, &command);
+    assert_eq!(value(&group, 0, "later"), "x");
+}
+
 fn restore_database(remedy: Remedy) {
-    for engine in [BTREE, "--backend=lsm"] {
+    for engine in [BTREE, LSM] {
         let mut group = cluster(1, &[engine]);
         let last = revision(&group);
         group.seats[0].stop();

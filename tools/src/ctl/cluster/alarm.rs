@@ -3,11 +3,12 @@ use std::ffi::OsString;
 
 use clap::{Args, Subcommand};
 use varve_client::proto::etcdserverpb::alarm_request::AlarmAction;
-use varve_client::proto::etcdserverpb::{AlarmRequest, AlarmResponse};
+use varve_client::proto::etcdserverpb::{AlarmRequest, AlarmResponse, AlarmType};
 
+use super::reclaim::reclaim;
 use crate::ctl::context::{Context, checked};
-use crate::ctl::failure::Failure;
-use crate::ctl::output::Answer;
+use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::output::{Answer, tell};
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
@@ -25,6 +26,10 @@ enum Command {
     },
     /// Disarm all alarms.
     Disarm {
+        /// Recover from NOSPACE: compact all history, which cannot be undone, defragment every member,
+        /// and disarm only that alarm.
+        #[arg(long)]
+        compact: bool,
         #[arg(hide = true)]
         args: Vec<OsString>,
     },
@@ -32,18 +37,27 @@ enum Command {
 
 impl Alarm {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let (args, disarms, name) = match self.command {
-            Command::List { args } => (args, false, "list"),
-            Command::Disarm { args } => (args, true, "disarm"),
+        let (args, disarms, compacts, name) = match self.command {
+            Command::List { args } => (args, false, false, "list"),
+            Command::Disarm { args, compact } => (args, true, compact, "disarm"),
         };
         if !args.is_empty() {
             let text = format!("alarm {name} command accepts no arguments");
             return Err(Failure::arguments(text));
         }
         let client = context.client()?;
-        let active = checked(&client, client.alarm(AlarmRequest::default()).await)?;
+        let mut active = checked(&client, client.alarm(AlarmRequest::default()).await)?;
         if !disarms {
             return context.print(&Answer::Alarm(active));
+        }
+        let mut failed = Vec::new();
+        if compacts {
+            (active.alarms).retain(|it| it.alarm() == AlarmType::Nospace);
+            if active.alarms.is_empty() {
+                return tell("there is no NOSPACE alarm, so nothing was compacted");
+            }
+            failed = reclaim(context, &client).await?;
+            active.alarms.retain(|it| !failed.contains(&it.member_id));
         }
         let mut cleared = AlarmResponse::default();
         for alarm in active.alarms {
@@ -55,6 +69,11 @@ impl Alarm {
             let answer = checked(&client, client.alarm(request).await)?;
             cleared.alarms.extend(answer.alarms);
         }
-        context.print(&Answer::Alarm(cleared))
+        context.print(&Answer::Alarm(cleared))?;
+        if failed.is_empty() {
+            return Ok(());
+        }
+        let text = "failed to free space on some members, so their alarms stay active; without --compact, this command disarms them regardless";
+        Err(Failure::new(Exit::Error, text))
     }
 }

@@ -1,4 +1,6 @@
 //! `varveutl repair`: the repairs that rest on an operator's knowledge, because the files do not prove them.
+use std::path::Path;
+
 use varve_machine::EngineKind;
 use varve_machine::StartError;
 use varve_raftnode::membership::Cluster;
@@ -6,7 +8,7 @@ use varve_raftnode::membership::Cluster;
 use super::difference::has_more;
 use super::rebuild::{Base, Failure};
 use crate::database::check_received;
-use crate::directory::advice::{self, Advice};
+use crate::directory::advice::{self, Advice, Subject};
 use crate::directory::evidence::{
     Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Owner, Pairing,
     StoredState, snapshot_files,
@@ -48,7 +50,13 @@ const NOT_A_DATABASE: &str = "this command replaces only a database, and needs a
 
 impl Files {
     /// Reads the whole directory and plans its repair from `source`, or else from the safest one. Changes nothing.
-    pub fn plan(&self, source: Option<Source>) -> Result<Plan, StartError> {
+    ///
+    /// `config_file` is the member's, for the command that an impossible plan suggests.
+    pub fn plan(
+        &self,
+        source: Option<Source>,
+        config_file: Option<&Path>,
+    ) -> Result<Plan, StartError> {
         let (database, journal) = (self.database()?, Journal::read(&self.fs, &self.dir)?);
         let stored = StoredState::read(&database, true)?;
         let mut found = self.examine(database.clone(), stored, journal)?;
@@ -78,7 +86,7 @@ impl Files {
                     is_unusable = !matches!(error, StartError::Unrecovered { .. })
                         && (error.is_database_damage() || error.is_log_damage());
                     advice = match error.next_step() {
-                        Some(next) => self.advise(next, &found),
+                        Some(next) => self.advise(next, &found, config_file),
                         None => "no repair of the files helps".to_owned(),
                     };
                     problem = Some(error.to_string());
@@ -87,7 +95,7 @@ impl Files {
             }
             match problem {
                 None => Remedy::Nothing,
-                Some(_) if is_unusable => self.choose(&found, source)?,
+                Some(_) if is_unusable => self.choose(&found, source, config_file)?,
                 Some(_) => Remedy::Impossible(advice),
             }
         };
@@ -98,8 +106,8 @@ impl Files {
         })
     }
 
-    /// The member's flags are unknown here, so its name and URLs come from its files.
-    fn advise(&self, advice: Advice, found: &Examination) -> String {
+    /// Most of the member's flags are unknown here, so its name and URLs come from its files.
+    fn advise(&self, advice: Advice, found: &Examination, config_file: Option<&Path>) -> String {
         // The Raft snapshot of a restore has no names, but its first entries do.
         let logged = found
             .scan
@@ -112,10 +120,19 @@ impl Files {
             Some(own) => advice::subject(&self.dir, &own.name, &own.peer_urls, None),
             None => advice::subject(&self.dir, "NAME", &["PEER_URL".to_owned()], None),
         };
-        advice.for_member(&subject)
+        advice.for_member(&Subject {
+            engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
+            config_file: config_file.map(advice::absolute),
+            ..subject
+        })
     }
 
-    fn choose(&self, found: &Examination, source: Option<Source>) -> Result<Remedy, StartError> {
+    fn choose(
+        &self,
+        found: &Examination,
+        source: Option<Source>,
+        config_file: Option<&Path>,
+    ) -> Result<Remedy, StartError> {
         let (local, members) = (found.local, found.members());
         let has_peers = members.members().any(|m| Some(m.id) != found.member_id());
         let files = snapshot_files(&self.fs, &self.dir)?;
@@ -142,7 +159,7 @@ impl Files {
                 (Some(_), EngineKind::Btree) if local.log == Log::Intact => {
                     ReadOnlyFs::strictly(&self.fs, |fs| check_received(fs, &found.database.path()))?
                         .err()
-                        .map(|_| self.advise(advice::BROKEN_PAGES, found))
+                        .map(|_| self.advise(advice::BROKEN_PAGES, found, config_file))
                 }
                 _ => Some(
                     "--from database needs a btree file that fails only its checksums".to_owned(),
@@ -165,7 +182,7 @@ impl Files {
                 } else {
                     advice::WAL_IS_TOO_SHORT
                 };
-                format!("{reason}. {}", self.advise(advice, found))
+                format!("{reason}. {}", self.advise(advice, found, config_file))
             }),
             Source::Peers => None,
         };

@@ -5,6 +5,7 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{HashKvRequest, ResponseHeader};
 use varve_diagnosis::Finding;
+use varve_diagnosis::remedy::Remedy;
 
 use super::report::Report;
 use crate::ctl::care::survey::Seen;
@@ -102,7 +103,7 @@ fn compare(mut groups: Vec<Vec<String>>, revision: i64, has_quorum: bool) -> Opt
     }
     Some(
         finding
-            .step("varvectl endpoint hashkv --cluster")
+            .step(Remedy::CompareHashes.for_cluster())
             .step("A Varve member that a quorum disagrees with repairs itself after its next scrub. Otherwise, remove the member and add it again."),
     )
 }

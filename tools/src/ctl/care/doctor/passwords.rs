@@ -3,6 +3,7 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::AuthUserListRequest;
 use varve_diagnosis::Finding;
+use varve_diagnosis::remedy::{Remedy, Subject};
 
 use crate::ctl::care::survey::Seen;
 use crate::ctl::failure::words;
@@ -35,10 +36,11 @@ pub(super) async fn check(
         ),
     }
     if users.len() > limit {
-        findings.push(
-            incomplete(format!("The limit is {limit} users."))
-                .step(format!("varvectl doctor --users {}", users.len())),
-        );
+        let command = Remedy::CheckUsers.command(&Subject {
+            users: users.len(),
+            ..Subject::default()
+        });
+        findings.push(incomplete(format!("The limit is {limit} users.")).step(command));
         users.truncate(limit);
     }
     let checks = seen.iter().filter(|it| !it.is_state_unknown());

@@ -9,6 +9,7 @@ use varve_client::proto::etcdserverpb::{request_op::Request, response_op::Respon
 use varve_client::{Client, Error, range_prefix};
 use varve_diagnosis::Finding;
 use varve_diagnosis::prefixes::{self, group_of, merge_small};
+use varve_diagnosis::remedy::Remedy;
 use varve_diagnosis::reports::{Space, key_bytes};
 use varve_diagnosis::units::{size, size_per_second};
 
@@ -81,7 +82,7 @@ pub(super) async fn check(
                     format!("Failed to get the space report from {endpoint}"),
                     format!("History and growth were not checked: {why}."),
                 );
-                findings.push(note.step("varvectl space"));
+                findings.push(note.step(Remedy::ShowSpace.for_cluster()));
                 break;
             }
         }
