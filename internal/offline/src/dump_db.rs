@@ -98,7 +98,7 @@ pub fn run(cli: &Cli, console: &mut Console<'_>) -> Result<bool> {
         }
         Command::Check { path, json } => check::run(&open_pages(path)?, *json, console),
         Command::Index { path, json } => {
-            let locate = || DbFile::locate_with_log(path, cli.timeout, watched);
+            let locate = || DbFile::find(path, cli.timeout, watched, None);
             index::run(locate, *json, console)
         }
         Command::Pages { path } => pages::list(&open_pages(path)?, console),

@@ -199,7 +199,8 @@ impl DbFile {
         Ok(rows)
     }
 
-    fn find(
+    /// Like [`locate_in`](Self::locate_in), for a command to which an embedded database's log makes no difference.
+    pub(super) fn find(
         path: &Path,
         timeout: Duration,
         watched: bool,

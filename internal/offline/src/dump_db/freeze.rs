@@ -60,7 +60,10 @@ pub(super) fn freeze(
                 let Some(checksums) = checksums else {
                     return Ok(fs);
                 };
-                return Ok(copy_all(&*checksums, temp_dir)?.mount(fs, &checksums_of(path)));
+                // The checksum file only grows, or is replaced, so an open one keeps its commits.
+                let copy = TempFile::create(temp_dir)?;
+                copy.fill_from(&*checksums)?;
+                return Ok(copy.mount(fs, &checksums_of(path)));
             }
             Err(error) if error.is::<Overtaken>() => {}
             Err(error) => return Err(error),
@@ -82,16 +85,6 @@ pub(super) fn freeze(
             "a running member keeps {activity} it; increase --timeout, or use a snapshot"
         );
     }
-}
-
-/// Copies a side file. The checksum file only grows, or is replaced, so an open one keeps its commits.
-pub(super) fn copy_all(file: &dyn File, temp_dir: Option<&Path>) -> Result<TempFile> {
-    let (copy, mut block, mut at) = (TempFile::create(temp_dir)?, vec![0; 1 << 20], 0);
-    while let read @ 1.. = file.read_at(&mut block, at)? {
-        copy.write_at(&block[..read], at)?;
-        at += read as u64;
-    }
-    Ok(copy)
 }
 
 /// A newer commit has ended the attempt.

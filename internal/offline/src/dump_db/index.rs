@@ -1,5 +1,4 @@
 //! `index`: verifies the file of the key index against the database.
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -12,11 +11,8 @@ use varve_mvcc::{IndexReport, IndexStatus, inspect_index};
 use varve_vfs::{DynFs, FileStat, OpenOptions};
 
 use super::file::DbFile;
-use super::freeze::copy_all;
+use super::temp::TempFile;
 use crate::console::Console;
-
-/// The start of an index file, which has the slots of its two checkpoints.
-const HEADER_BYTES: usize = 8192;
 
 /// Returns false if the file is corrupt or disagrees with the rows.
 ///
@@ -84,28 +80,25 @@ fn inspect(file: &DbFile, freezes: bool) -> Result<Option<IndexReport>> {
     } else {
         Sidecar::Index.of(&file.path)
     };
-    let live = file.fs();
-    let (stat, slots) = (FileStat::at(&path).ok(), header(&live, &path));
-    let source = live.open(&path, OpenOptions::read_only()).ok();
-    let copy = source.filter(|_| freezes).map(|it| copy_all(&*it, None));
-    let copy = copy.transpose()?;
-    let mut is_same_checkpoint = false;
+    let (live, stat) = (file.fs(), || FileStat::at(&path).ok());
+    let (before, mut is_undisturbed) = (stat(), false);
     let report = file.steady(|| {
-        let fs = copy.as_ref().map(|copy| copy.mount(file.fs(), &path));
-        let engine = open(file, fs.unwrap_or_else(|| file.fs()));
-        // The nodes of the database's checkpoint are not reused before the next one, so the copy has them intact.
-        is_same_checkpoint = copy.is_some() && header(&live, &path) == slots;
+        let source = live.open(&path, OpenOptions::read_only());
+        let Some(source) = source.ok().filter(|_| freezes) else {
+            is_undisturbed = false;
+            return Ok(inspect_index(open(file, file.fs())?)?);
+        };
+        let copy = TempFile::create(None)?;
+        let engine = open(file, copy.mount(file.fs(), &path));
+        // The nodes of the open commit's checkpoint stay intact until the next checkpoint, so they are copied at once.
+        copy.fill_from(&*source)?;
+        is_undisturbed = stat() == before;
         Ok(inspect_index(engine?)?)
     });
     let is_valid = (report.as_ref()).is_ok_and(|it| it.status == IndexStatus::Valid);
-    let is_certain = is_valid || is_same_checkpoint || FileStat::at(&path).ok() == stat;
-    is_certain.then_some(report).transpose()
-}
-
-fn header(fs: &DynFs, path: &Path) -> Option<Vec<u8>> {
-    let file = fs.open(path, OpenOptions::read_only()).ok()?;
-    let mut header = vec![0; HEADER_BYTES];
-    file.read_at(&mut header, 0).ok().map(|_| header)
+    (is_valid || is_undisturbed || stat() == before)
+        .then_some(report)
+        .transpose()
 }
 
 fn open(file: &DbFile, fs: DynFs) -> Result<Arc<dyn Engine>> {

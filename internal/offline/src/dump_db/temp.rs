@@ -50,6 +50,16 @@ impl TempFile {
         self.check(self.file.write_all_at(bytes, offset))
     }
 
+    /// Copies all of `source`, which may grow meanwhile.
+    pub(super) fn fill_from(&self, source: &dyn File) -> Result<()> {
+        let (mut block, mut at) = (vec![0; 1 << 20], 0);
+        while let read @ 1.. = source.read_at(&mut block, at)? {
+            self.write_at(&block[..read], at)?;
+            at += read as u64;
+        }
+        Ok(())
+    }
+
     pub(super) fn set_len(&self, len: u64) -> Result<()> {
         self.check(self.file.set_len(len))
     }

@@ -237,7 +237,7 @@ impl NewMember {
         cluster
             .verify(&member.name, &member.peer_urls)
             .map_err(Error::msg)?;
-        let engine = flags.backend.as_deref().filter(|name| !name.is_empty());
+        let engine = flags.backend.as_deref();
         Ok(Destination {
             engine: engine.map(parse_engine).transpose()?,
             place: MemberPlace::new(member.data_dir.clone(), member.wal_dir.as_deref()),

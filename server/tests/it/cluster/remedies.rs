@@ -513,14 +513,17 @@ fn force_new_cluster(remedy: Remedy) {
 struct ConfigFile(Value);
 
 impl ConfigFile {
-    fn new(group: &mut Group, engine: &str) -> Self {
+    fn new(group: &mut Group, engine: Option<&str>) -> Self {
         let seat = &group.seats[0];
         let (client, peer) = (seat.client_url(), seat.peer_url());
         let mut file = Self(json!({
-            "name": "m0", "data-dir": seat.data_dir, "wal-dir": wal(group, 0), "backend": engine,
+            "name": "m0", "data-dir": seat.data_dir, "wal-dir": wal(group, 0),
             "listen-client-urls": client, "advertise-client-urls": client,
             "listen-peer-urls": peer, "initial-advertise-peer-urls": peer,
         }));
+        if let Some(engine) = engine {
+            file.0["backend"] = engine.into();
+        }
         file.set(group, "initial-cluster-token: \"tkn\"");
         group.flags = vec![format!("--config-file={}", Self::path(group).display())];
         file
@@ -564,7 +567,7 @@ fn last_advice(group: &mut Group) -> String {
 #[test]
 fn a_member_with_a_configuration_file_is_told_the_key() {
     let mut group = with_shortened_wal();
-    let mut file = ConfigFile::new(&mut group, "");
+    let mut file = ConfigFile::new(&mut group, None);
     let advice = last_advice(&mut group);
     let (_, step) = advice.split_once("Next key in ").expect(&advice);
     let (path, key) = step.split_once(": ").unwrap();
@@ -580,7 +583,7 @@ fn a_flag_that_overrides_the_file_is_corrected_by_a_flag() {
     let mut group = cluster(1, &[]);
     group.seats[0].stop();
     assert!(flip(&group.seats[0].data_dir.join("member/snap")) > 0);
-    ConfigFile::new(&mut group, "").set(&group, "auto-repair: false");
+    ConfigFile::new(&mut group, None).set(&group, "auto-repair: false");
     assert!(last_advice(&mut group).ends_with(": auto-repair: true"));
     group.flags.push("--auto-repair=false".to_owned());
     let flag = advised(&mut group, 0, Remedy::AutoRepair);
@@ -594,7 +597,7 @@ fn a_restore_recreates_the_member_of_a_configuration_file() {
     let mut group = cluster(1, &[LSM]);
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
-    let file = ConfigFile::new(&mut group, "lsm");
+    let file = ConfigFile::new(&mut group, Some("lsm"));
     let command = advised(&mut group, 0, Remedy::RestoreDatabase);
     file.restore_and_start(&mut group, &command);
 }
@@ -606,7 +609,7 @@ fn a_repair_passes_the_file_and_the_engine_on_to_a_restore() {
     for suffix in ["", "sums"] {
         std::fs::remove_file(database(&group).with_extension(suffix)).unwrap();
     }
-    let file = ConfigFile::new(&mut group, "lsm");
+    let file = ConfigFile::new(&mut group, Some("lsm"));
     let repair = advised(&mut group, 0, Remedy::Repair);
     let command = next(&run(&group, &repair, 1), Remedy::RollForward).unwrap();
     file.restore_and_start(&mut group, &command);

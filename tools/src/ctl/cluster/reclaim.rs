@@ -3,12 +3,13 @@ use varve_client::proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, Member, MemberListRequest, StatusRequest,
 };
 use varve_client::{Client, Error};
-use varve_diagnosis::name_of;
 use varve_diagnosis::units::signed_size;
+use varve_diagnosis::{Metrics, name_of, usable_urls};
 use varve_proto::rpc::RpcError;
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::http::Http;
 use crate::ctl::output::{tell, text};
 
 /// Compacts to the current revision, and defragments one member after another, because etcd serves no requests meanwhile.
@@ -37,9 +38,12 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     Ok(failed)
 }
 
-/// Returns the size of the member's database afterwards.
+/// Describes the size of the member's database afterwards.
 async fn shrink(context: &Context, member: &Member, revision: i64) -> Result<String, Failure> {
-    let mut client = context.patient_client()?.at(&member.client_urls[0])?;
+    let http = Http::new(&context.global)?;
+    let urls = usable_urls(member, http.requires_tls());
+    let url = urls.map_err(|cause| Failure::new(Exit::Error, cause))?[0];
+    let mut client = context.patient_client()?.at(url)?;
     if let Some(timeout) = context.long_timeout() {
         client = client.with_timeout(timeout);
     }
@@ -61,12 +65,25 @@ async fn shrink(context: &Context, member: &Member, revision: i64) -> Result<Str
     };
     let status = context.while_reachable(&client, Box::pin(work)).await?;
     let size = signed_size(status.db_size);
-    // Releases before 3.6 do not report their quota.
-    if (1..=status.db_size).contains(&status.db_size_quota) {
+    let quota = match status.db_size_quota {
+        0 => quota_in_metrics(&http, url).await,
+        quota => Some(quota),
+    };
+    let Some(quota) = quota else {
+        return Ok(format!("{size}; its quota is unknown"));
+    };
+    if (1..=status.db_size).contains(&quota) {
         let text = format!(
             "its live data ({size}) exceeds the quota; delete keys or increase --quota-backend-bytes, and repeat this command"
         );
         return Err(Failure::new(Exit::Error, text));
     }
     Ok(size)
+}
+
+/// Releases before 3.6 do not have the quota in their status.
+#[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
+async fn quota_in_metrics(http: &Http, url: &str) -> Option<i64> {
+    let metrics = Metrics::parse(&http.metrics(url).await.ok()?.body);
+    Some(metrics.sum("etcd_server_quota_backend_bytes")? as i64)
 }
