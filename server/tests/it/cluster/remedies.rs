@@ -2,17 +2,20 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use serde_json::{Value, json};
-use varve_proto::etcdserverpb::alarm_request::AlarmAction;
-use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use serde_json::Value;
 use varve_state::directory::advice::{RUNBOOKS, Remedy, Subject};
 
+use self::doctor::{
+    check_users, compare_hashes, defragment, free_space, list_alarms, remove_member, show_space,
+};
 use super::group::{Group, field, wait_for};
 use super::membership::with_unproven_difference;
 use super::operator::{copy_dir, value, wait_logged};
 use super::repair::{VALUE, failed_start, flip};
 use crate::harness::{binary, require_varve};
+
+mod config_file;
+mod doctor;
 
 const ALL: [usize; 3] = [0, 1, 2];
 const BTREE: &str = "--backend=btree";
@@ -167,118 +170,6 @@ fn revision(group: &Group) -> u64 {
     field(&group.ctl(&[0], &["get", "account", "-w=json"]), "revision").unwrap()
 }
 
-/// The only command in the finding that mentions `summary`.
-fn doctor(group: &Group, flags: &[&str], summary: &str) -> String {
-    let commands: Vec<_> = wait_for(summary, || {
-        let args = [&["doctor", "-w=json"], flags].concat();
-        let report = group.try_ctl(&[0], &args).stdout;
-        let report: Value = serde_json::from_slice(&report).ok()?;
-        let mut findings = report["findings"].as_array()?.iter();
-        let finding = findings.find(|it| it["summary"].as_str().unwrap().contains(summary))?;
-        let steps = finding["steps"]
-            .as_array()?
-            .iter()
-            .filter_map(Value::as_str);
-        let commands: Vec<_> = steps
-            .filter(|it| it.starts_with("varvectl "))
-            .map(str::to_owned)
-            .collect();
-        (!commands.is_empty()).then_some(commands)
-    });
-    let [command] = commands.try_into().unwrap();
-    command
-}
-
-fn raise(group: &Group, alarm: AlarmType) {
-    let request = AlarmRequest {
-        action: AlarmAction::Activate.into(),
-        member_id: u64::from_str_radix(&group.id(0, 0), 16).unwrap(),
-        alarm: alarm.into(),
-    };
-    let mut runtime = tokio::runtime::Builder::new_current_thread();
-    runtime.enable_all().build().unwrap().block_on(async {
-        let endpoint = tonic::transport::Endpoint::from_shared(group.seats[0].client_url());
-        let channel = endpoint.unwrap().connect().await.unwrap();
-        let mut client = MaintenanceClient::new(channel);
-        client.alarm(request).await.unwrap();
-    });
-}
-
-/// `doctor` prints this only for an alarm of a future release.
-fn list_alarms(remedy: Remedy) {
-    let group = cluster(1, &[]);
-    raise(&group, AlarmType::Nospace);
-    let (command, url) = (remedy.for_cluster(), group.seats[0].client_url());
-    let alarms = run(&group, &format!("{command} --endpoints {url}"), 0);
-    assert!(alarms.contains("alarm:NOSPACE"), "{alarms}");
-}
-
-fn show_space(_: Remedy) {
-    let group = cluster(1, &["--quota-backend-bytes=1500000"]);
-    group.ctl(&[0], &["put", "compact_rev_key", "1"]);
-    assert!(!(0..1000).all(|_| put_large(&group)));
-    let report = run(&group, &doctor(&group, &[], "near the quota"), 0);
-    assert!(report.contains("MiB") || report.contains("KiB"), "{report}");
-}
-
-fn compare_hashes(_: Remedy) {
-    let group = cluster(3, &[]);
-    raise(&group, AlarmType::Corrupt);
-    let hashes = run(&group, &doctor(&group, &[], "CORRUPT"), 0);
-    let mut urls = group.seats.iter().map(super::group::Seat::client_url);
-    assert!(urls.all(|url| hashes.contains(&url)), "{hashes}");
-}
-
-fn check_users(_: Remedy) {
-    const INCOMPLETE: &str = "empty passwords is incomplete";
-    let group = cluster(1, &["--bcrypt-cost=4"]);
-    for user in ["root:secret", "other:secret"] {
-        group.ctl(&[0], &["user", "add", user]);
-    }
-    group.ctl(&[0], &["auth", "enable"]);
-    let command = doctor(&group, &["--user=root:secret", "--users=1"], INCOMPLETE);
-    assert!(command.contains(" --users 2 "), "{command}");
-    // Its exit code also depends on the speed of the disk.
-    let output = shell(&group, &format!("ETCDCTL_PASSWORD=secret {command}"));
-    let report = String::from_utf8(output.stdout).unwrap();
-    assert!(
-        report.contains("m0 is the leader") && !report.contains(INCOMPLETE),
-        "{report}"
-    );
-}
-
-/// Incompressible, so that every engine needs the space.
-fn put_large(group: &Group) -> bool {
-    let value: String = std::iter::repeat_with(fastrand::alphanumeric)
-        .take(100_000)
-        .collect();
-    group
-        .try_ctl(&[0], &["put", "large", &value])
-        .status
-        .success()
-}
-
-/// `doctor` prints this only for an etcd member that wastes 256 MiB, which is too much to write here.
-fn defragment(remedy: Remedy) {
-    let group = cluster(1, &[BTREE]);
-    assert!((0..10).all(|_| put_large(&group)));
-    group.ctl(&[0], &["compaction", "current", "--physical"]);
-    let size = || {
-        field(
-            &group.ctl(&[0], &["endpoint", "status", "-w=json"]),
-            "dbSize",
-        )
-        .unwrap()
-    };
-    let member = Subject {
-        client_url: group.seats[0].client_url(),
-        ..Subject::default()
-    };
-    run(&group, &remedy.command(&member), 0);
-    assert!(size() < 500_000);
-    assert_eq!(value(&group, 0, "account"), VALUE);
-}
-
 fn convert(_: Remedy) {
     let mut group = cluster(1, &[BTREE]);
     group.seats[0].stop();
@@ -352,14 +243,6 @@ fn rejoin(remedy: Remedy) {
     group.start(2, &ALL, "new");
     wait_logged(&group, 2, "rejoined the cluster as a voter");
     assert_eq!(value(&group, 2, "account"), VALUE);
-}
-
-fn remove_member(_: Remedy) {
-    let mut group = cluster(3, &[NOT_STRICT]);
-    group.seats[2].stop();
-    run(&group, &doctor(&group, &[], "m2 is unreachable"), 0);
-    let list = group.ctl(&[0], &["member", "list"]);
-    assert!(list.lines().count() == 2 && !list.contains("m2"), "{list}");
 }
 
 fn move_aside(remedy: Remedy) {
@@ -445,38 +328,6 @@ fn roll_forward(remedy: Remedy) {
     }
 }
 
-fn free_space(_: Remedy) {
-    for engine in [BTREE, LSM] {
-        let group = cluster(3, &[engine, "--quota-backend-bytes=1500000"]);
-        assert!(!(0..1000).all(|_| put_large(&group)));
-        let command = doctor(&group, &[], "NOSPACE");
-        run(&group, &command, 0);
-        assert!(put_large(&group));
-        assert_eq!(group.ctl(&[0], &["alarm", "list"]), "");
-
-        // Without the alarm, a repetition must neither cost the history nor disarm another alarm.
-        let before = format!("--rev={}", revision(&group) - 1);
-        raise(&group, AlarmType::Corrupt);
-        assert!(run(&group, &command, 0).contains("nothing was compacted"));
-        assert!(group.ctl(&[0], &["alarm", "list"]).contains("CORRUPT"));
-        group.ctl(&[0], &["alarm", "disarm"]);
-        group.ctl(&[0], &["get", "account", &before]);
-    }
-}
-
-#[test]
-fn the_alarm_stays_while_live_keys_exceed_the_quota() {
-    let mut group = cluster(1, &[]);
-    assert!(put_large(&group));
-    group.seats[0].stop();
-    group.flags.push("--quota-backend-bytes=50000".to_owned());
-    group.restart(0);
-    assert!(!put_large(&group));
-    let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
-    assert!(refusal.contains("exceeds the quota"), "{refusal}");
-    assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
-}
-
 /// The only voter, with a WAL that lacks the key `later`.
 fn with_shortened_wal() -> Group {
     let mut group = cluster(1, &[NOT_STRICT]);
@@ -506,113 +357,6 @@ fn force_new_cluster(remedy: Remedy) {
     let flag = advised(&mut group, 0, remedy);
     group.seats[0].flags.push(flag);
     group.restart(0);
-    assert_eq!(value(&group, 0, "later"), "x");
-}
-
-/// The keys of the first member's configuration file, which replaces its flags.
-struct ConfigFile(Value);
-
-impl ConfigFile {
-    fn new(group: &mut Group, engine: Option<&str>) -> Self {
-        let seat = &group.seats[0];
-        let (client, peer) = (seat.client_url(), seat.peer_url());
-        let mut file = Self(json!({
-            "name": "m0", "data-dir": seat.data_dir, "wal-dir": wal(group, 0),
-            "listen-client-urls": client, "advertise-client-urls": client,
-            "listen-peer-urls": peer, "initial-advertise-peer-urls": peer,
-        }));
-        if let Some(engine) = engine {
-            file.0["backend"] = engine.into();
-        }
-        file.set(group, "initial-cluster-token: \"tkn\"");
-        group.flags = vec![format!("--config-file={}", Self::path(group).display())];
-        file
-    }
-
-    fn path(group: &Group) -> PathBuf {
-        group.dir.path().join("etcd's.yaml")
-    }
-
-    /// `keys` is `KEY: VALUE, ...`, with values in JSON.
-    fn set(&mut self, group: &Group, keys: &str) {
-        for pair in keys.split(", ") {
-            let (key, value) = pair.split_once(": ").unwrap();
-            self.0[key] = serde_json::from_str(value).unwrap();
-        }
-        std::fs::write(Self::path(group), self.0.to_string()).unwrap();
-    }
-
-    /// Runs a restore, and does what it says.
-    fn restore_and_start(mut self, group: &mut Group, command: &str) {
-        let notes = run(group, command, 0);
-        let (keys, start) = notes
-            .split_once(" in the configuration file, and ")
-            .unwrap();
-        self.set(group, keys.rsplit_once("note: set ").unwrap().1);
-        let (_, flags) = start.split_once("with: varve ").unwrap();
-        let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
-        group.flags = flags.lines().map(str::to_owned).collect();
-        group.restart(0);
-        assert_eq!(value(group, 0, "account"), VALUE);
-    }
-}
-
-/// The advice of the first member's failed start.
-fn last_advice(group: &mut Group) -> String {
-    let log = failed_start(group, 0);
-    let fatal: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
-    fatal["advice"].as_str().unwrap().to_owned()
-}
-
-#[test]
-fn a_member_with_a_configuration_file_is_told_the_key() {
-    let mut group = with_shortened_wal();
-    let mut file = ConfigFile::new(&mut group, None);
-    let advice = last_advice(&mut group);
-    let (_, step) = advice.split_once("Next key in ").expect(&advice);
-    let (path, key) = step.split_once(": ").unwrap();
-    let path = run(&group, &format!("printf %s {path}"), 0);
-    assert_eq!(Path::new(&path), ConfigFile::path(&group));
-    file.set(&group, key);
-    group.restart(0);
-    assert_eq!(value(&group, 0, "later"), "x");
-}
-
-#[test]
-fn a_flag_that_overrides_the_file_is_corrected_by_a_flag() {
-    let mut group = cluster(1, &[]);
-    group.seats[0].stop();
-    assert!(flip(&group.seats[0].data_dir.join("member/snap")) > 0);
-    ConfigFile::new(&mut group, None).set(&group, "auto-repair: false");
-    assert!(last_advice(&mut group).ends_with(": auto-repair: true"));
-    group.flags.push("--auto-repair=false".to_owned());
-    let flag = advised(&mut group, 0, Remedy::AutoRepair);
-    group.flags.push(flag);
-    group.restart(0);
-    assert_eq!(value(&group, 0, "account"), VALUE);
-}
-
-#[test]
-fn a_restore_recreates_the_member_of_a_configuration_file() {
-    let mut group = cluster(1, &[LSM]);
-    group.seats[0].stop();
-    assert!(flip(&wal(&group, 0)) > 0);
-    let file = ConfigFile::new(&mut group, Some("lsm"));
-    let command = advised(&mut group, 0, Remedy::RestoreDatabase);
-    file.restore_and_start(&mut group, &command);
-}
-
-#[test]
-fn a_repair_passes_the_file_and_the_engine_on_to_a_restore() {
-    let mut group = with_later_write();
-    group.seats[0].stop();
-    for suffix in ["", "sums"] {
-        std::fs::remove_file(database(&group).with_extension(suffix)).unwrap();
-    }
-    let file = ConfigFile::new(&mut group, Some("lsm"));
-    let repair = advised(&mut group, 0, Remedy::Repair);
-    let command = next(&run(&group, &repair, 1), Remedy::RollForward).unwrap();
-    file.restore_and_start(&mut group, &command);
     assert_eq!(value(&group, 0, "later"), "x");
 }
 

@@ -1,0 +1,163 @@
+//! The remedies that `varvectl doctor` prints.
+use serde_json::Value;
+use varve_proto::etcdserverpb::alarm_request::AlarmAction;
+use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use varve_state::directory::advice::{Remedy, Subject};
+
+use super::{BTREE, LSM, NOT_STRICT, cluster, revision, run, shell};
+use crate::cluster::group::{Group, Seat, field, wait_for};
+use crate::cluster::operator::value;
+use crate::cluster::repair::VALUE;
+
+/// The only command in the finding that mentions `summary`.
+fn doctor(group: &Group, flags: &[&str], summary: &str) -> String {
+    let commands: Vec<_> = wait_for(summary, || {
+        let args = [&["doctor", "-w=json"], flags].concat();
+        let report = group.try_ctl(&[0], &args).stdout;
+        let report: Value = serde_json::from_slice(&report).ok()?;
+        let mut findings = report["findings"].as_array()?.iter();
+        let finding = findings.find(|it| it["summary"].as_str().unwrap().contains(summary))?;
+        let steps = finding["steps"]
+            .as_array()?
+            .iter()
+            .filter_map(Value::as_str);
+        let commands: Vec<_> = steps
+            .filter(|it| it.starts_with("varvectl "))
+            .map(str::to_owned)
+            .collect();
+        (!commands.is_empty()).then_some(commands)
+    });
+    let [command] = commands.try_into().unwrap();
+    command
+}
+
+fn raise(group: &Group, alarm: AlarmType) {
+    let request = AlarmRequest {
+        action: AlarmAction::Activate.into(),
+        member_id: u64::from_str_radix(&group.id(0, 0), 16).unwrap(),
+        alarm: alarm.into(),
+    };
+    let mut runtime = tokio::runtime::Builder::new_current_thread();
+    runtime.enable_all().build().unwrap().block_on(async {
+        let endpoint = tonic::transport::Endpoint::from_shared(group.seats[0].client_url());
+        let channel = endpoint.unwrap().connect().await.unwrap();
+        let mut client = MaintenanceClient::new(channel);
+        client.alarm(request).await.unwrap();
+    });
+}
+
+/// `doctor` prints this only for an alarm of a future release.
+pub(super) fn list_alarms(remedy: Remedy) {
+    let group = cluster(1, &[]);
+    raise(&group, AlarmType::Nospace);
+    let (command, url) = (remedy.for_cluster(), group.seats[0].client_url());
+    let alarms = run(&group, &format!("{command} --endpoints {url}"), 0);
+    assert!(alarms.contains("alarm:NOSPACE"), "{alarms}");
+}
+
+pub(super) fn show_space(_: Remedy) {
+    let group = cluster(1, &["--quota-backend-bytes=1500000"]);
+    group.ctl(&[0], &["put", "compact_rev_key", "1"]);
+    assert!(!(0..1000).all(|_| put_large(&group)));
+    let report = run(&group, &doctor(&group, &[], "near the quota"), 0);
+    assert!(report.contains("MiB") || report.contains("KiB"), "{report}");
+}
+
+pub(super) fn compare_hashes(_: Remedy) {
+    let group = cluster(3, &[]);
+    raise(&group, AlarmType::Corrupt);
+    let hashes = run(&group, &doctor(&group, &[], "CORRUPT"), 0);
+    let mut urls = group.seats.iter().map(Seat::client_url);
+    assert!(urls.all(|url| hashes.contains(&url)), "{hashes}");
+}
+
+pub(super) fn check_users(_: Remedy) {
+    const INCOMPLETE: &str = "empty passwords is incomplete";
+    let group = cluster(1, &["--bcrypt-cost=4"]);
+    for user in ["root:secret", "other:secret"] {
+        group.ctl(&[0], &["user", "add", user]);
+    }
+    group.ctl(&[0], &["auth", "enable"]);
+    let command = doctor(&group, &["--user=root:secret", "--users=1"], INCOMPLETE);
+    assert!(command.contains(" --users 2 "), "{command}");
+    // Its exit code also depends on the speed of the disk.
+    let output = shell(&group, &format!("ETCDCTL_PASSWORD=secret {command}"));
+    let report = String::from_utf8(output.stdout).unwrap();
+    assert!(
+        report.contains("m0 is the leader") && !report.contains(INCOMPLETE),
+        "{report}"
+    );
+}
+
+/// Incompressible, so that every engine needs the space.
+fn put_large(group: &Group) -> bool {
+    let value: String = std::iter::repeat_with(fastrand::alphanumeric)
+        .take(100_000)
+        .collect();
+    group
+        .try_ctl(&[0], &["put", "large", &value])
+        .status
+        .success()
+}
+
+/// `doctor` prints this only for an etcd member that wastes 256 MiB, which is too much to write here.
+pub(super) fn defragment(remedy: Remedy) {
+    let group = cluster(1, &[BTREE]);
+    assert!((0..10).all(|_| put_large(&group)));
+    group.ctl(&[0], &["compaction", "current", "--physical"]);
+    let size = || {
+        field(
+            &group.ctl(&[0], &["endpoint", "status", "-w=json"]),
+            "dbSize",
+        )
+        .unwrap()
+    };
+    let member = Subject {
+        client_url: group.seats[0].client_url(),
+        ..Subject::default()
+    };
+    run(&group, &remedy.command(&member), 0);
+    assert!(size() < 500_000);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+pub(super) fn remove_member(_: Remedy) {
+    let mut group = cluster(3, &[NOT_STRICT]);
+    group.seats[2].stop();
+    run(&group, &doctor(&group, &[], "m2 is unreachable"), 0);
+    let list = group.ctl(&[0], &["member", "list"]);
+    assert!(list.lines().count() == 2 && !list.contains("m2"), "{list}");
+}
+
+pub(super) fn free_space(_: Remedy) {
+    for engine in [BTREE, LSM] {
+        let group = cluster(3, &[engine, "--quota-backend-bytes=1500000"]);
+        assert!(!(0..1000).all(|_| put_large(&group)));
+        let command = doctor(&group, &[], "NOSPACE");
+        run(&group, &command, 0);
+        assert!(put_large(&group));
+        assert_eq!(group.ctl(&[0], &["alarm", "list"]), "");
+
+        // Without the alarm, a repetition must neither cost the history nor disarm another alarm.
+        let before = format!("--rev={}", revision(&group) - 1);
+        raise(&group, AlarmType::Corrupt);
+        assert!(run(&group, &command, 0).contains("nothing was compacted"));
+        assert!(group.ctl(&[0], &["alarm", "list"]).contains("CORRUPT"));
+        group.ctl(&[0], &["alarm", "disarm"]);
+        group.ctl(&[0], &["get", "account", &before]);
+    }
+}
+
+#[test]
+fn the_alarm_stays_while_live_keys_exceed_the_quota() {
+    let mut group = cluster(1, &[]);
+    assert!(put_large(&group));
+    group.seats[0].stop();
+    group.flags.push("--quota-backend-bytes=50000".to_owned());
+    group.restart(0);
+    assert!(!put_large(&group));
+    let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
+    assert!(refusal.contains("exceeds the quota"), "{refusal}");
+    assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
+}
