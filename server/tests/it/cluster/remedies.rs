@@ -5,14 +5,21 @@ use std::process::{Command, Output};
 use serde_json::Value;
 use varve_state::directory::advice::{RUNBOOKS, Remedy, Subject};
 
+use self::doctor::{
+    check_users, compare_hashes, defragment, free_space, list_alarms, remove_member, show_space,
+};
 use super::group::{Group, field, wait_for};
 use super::membership::with_unproven_difference;
 use super::operator::{copy_dir, value, wait_logged};
 use super::repair::{VALUE, failed_start, flip};
 use crate::harness::{binary, require_varve};
 
+mod config_file;
+mod doctor;
+
 const ALL: [usize; 3] = [0, 1, 2];
 const BTREE: &str = "--backend=btree";
+const LSM: &str = "--backend=lsm";
 const NOT_STRICT: &str = "--strict-reconfig-check=false";
 
 /// The match is exhaustive, so a remedy without a test does not compile.
@@ -34,6 +41,10 @@ macro_rules! remedies {
 }
 
 remedies! {
+    ListAlarms => list_alarms,
+    ShowSpace => show_space,
+    CompareHashes => compare_hashes,
+    CheckUsers => check_users,
     Defragment => defragment,
     Convert => convert,
     AutoRepair => auto_repair,
@@ -105,7 +116,7 @@ fn run(group: &Group, line: &str, code: i32) -> String {
 fn next(message: &str, remedy: Remedy) -> Option<String> {
     let (_, rest) = message.split_once(" in the guide. Next ")?;
     let printed = rest.split_once(": ")?.1.lines().next()?;
-    let template = remedy.command(&Subject::default());
+    let template = remedy.for_cluster();
     let mut words = template.split_whitespace().filter(|word| *word != "''");
     assert!(
         words.all(|word| printed.split(' ').any(|it| it == word)),
@@ -146,8 +157,6 @@ fn restore_and_start(group: &mut Group, command: &str) {
     let (_, flags) = notes.split_once("with: varve ").unwrap();
     let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
     group.seats[0].flags = flags.lines().map(str::to_owned).collect();
-    // A restored directory uses the btree engine.
-    group.seats[0].flags.push(BTREE.to_owned());
     group.restart(0);
     assert_eq!(value(group, 0, "account"), VALUE);
 }
@@ -161,61 +170,10 @@ fn revision(group: &Group) -> u64 {
     field(&group.ctl(&[0], &["get", "account", "-w=json"]), "revision").unwrap()
 }
 
-/// The commands in the finding that mentions `summary`.
-fn doctor(group: &Group, summary: &str) -> Vec<String> {
-    wait_for(summary, || {
-        let report = group.try_ctl(&[0], &["doctor", "-w=json"]).stdout;
-        let report: Value = serde_json::from_slice(&report).ok()?;
-        let mut findings = report["findings"].as_array()?.iter();
-        let finding = findings.find(|it| it["summary"].as_str().unwrap().contains(summary))?;
-        let steps = finding["steps"]
-            .as_array()?
-            .iter()
-            .filter_map(Value::as_str);
-        let commands: Vec<_> = steps
-            .filter(|it| it.starts_with("varvectl "))
-            .map(str::to_owned)
-            .collect();
-        (!commands.is_empty()).then_some(commands)
-    })
-}
-
-/// Incompressible, so that every engine needs the space.
-fn put_large(group: &Group) -> bool {
-    let value: String = std::iter::repeat_with(fastrand::alphanumeric)
-        .take(100_000)
-        .collect();
-    group
-        .try_ctl(&[0], &["put", "large", &value])
-        .status
-        .success()
-}
-
-/// `doctor` prints this only for an etcd member that wastes 256 MiB, which is too much to write here.
-fn defragment(remedy: Remedy) {
-    let group = cluster(1, &[BTREE]);
-    assert!((0..10).all(|_| put_large(&group)));
-    group.ctl(&[0], &["compaction", "current", "--physical"]);
-    let size = || {
-        field(
-            &group.ctl(&[0], &["endpoint", "status", "-w=json"]),
-            "dbSize",
-        )
-        .unwrap()
-    };
-    let member = Subject {
-        client_url: group.seats[0].client_url(),
-        ..Subject::default()
-    };
-    run(&group, &remedy.command(&member), 0);
-    assert!(size() < 500_000);
-    assert_eq!(value(&group, 0, "account"), VALUE);
-}
-
 fn convert(_: Remedy) {
     let mut group = cluster(1, &[BTREE]);
     group.seats[0].stop();
-    group.flags = vec!["--backend=lsm".to_owned()];
+    group.flags = vec![LSM.to_owned()];
     let log = failed_start(&mut group, 0);
     let fatal: Value = serde_json::from_str(log.lines().last().unwrap()).unwrap();
     let error = fatal["error"].as_str().unwrap();
@@ -252,11 +210,17 @@ fn follow_repair(mut group: Group, remedy: Remedy) {
 }
 
 fn repair(remedy: Remedy) {
-    let mut group = cluster(1, &[BTREE, "--snapshot-count=2"]);
-    wait_logged(&group, 0, "saved snapshot");
-    group.seats[0].stop();
-    std::fs::remove_file(database(&group)).unwrap();
-    follow_repair(group, remedy);
+    for engine in [BTREE, LSM] {
+        let mut group = cluster(1, &[engine, "--snapshot-count=2"]);
+        wait_logged(&group, 0, "saved snapshot");
+        group.seats[0].stop();
+        if engine == LSM {
+            std::fs::remove_dir_all(database(&group).with_file_name("lsm")).unwrap();
+        } else {
+            std::fs::remove_file(database(&group)).unwrap();
+        }
+        follow_repair(group, remedy);
+    }
 }
 
 fn rebuild_from_wal(remedy: Remedy) {
@@ -279,16 +243,6 @@ fn rejoin(remedy: Remedy) {
     group.start(2, &ALL, "new");
     wait_logged(&group, 2, "rejoined the cluster as a voter");
     assert_eq!(value(&group, 2, "account"), VALUE);
-}
-
-fn remove_member(_: Remedy) {
-    let mut group = cluster(3, &[NOT_STRICT]);
-    group.seats[2].stop();
-    for command in doctor(&group, "m2 is unreachable") {
-        run(&group, &command, 0);
-    }
-    let list = group.ctl(&[0], &["member", "list"]);
-    assert!(list.lines().count() == 2 && !list.contains("m2"), "{list}");
 }
 
 fn move_aside(remedy: Remedy) {
@@ -374,17 +328,8 @@ fn roll_forward(remedy: Remedy) {
     }
 }
 
-fn free_space(_: Remedy) {
-    let group = cluster(1, &["--quota-backend-bytes=1500000"]);
-    assert!(!(0..1000).all(|_| put_large(&group)));
-    for command in doctor(&group, "NOSPACE") {
-        run(&group, &command, 0);
-    }
-    assert!(put_large(&group));
-    assert_eq!(group.ctl(&[0], &["alarm", "list"]), "");
-}
-
-fn force_new_cluster(remedy: Remedy) {
+/// The only voter, with a WAL that lacks the key `later`.
+fn with_shortened_wal() -> Group {
     let mut group = cluster(1, &[NOT_STRICT]);
     group.ctl(
         &[0],
@@ -404,6 +349,11 @@ fn force_new_cluster(remedy: Remedy) {
     group.seats[0].stop();
     std::fs::remove_dir_all(&wal).unwrap();
     std::fs::rename(&short, &wal).unwrap();
+    group
+}
+
+fn force_new_cluster(remedy: Remedy) {
+    let mut group = with_shortened_wal();
     let flag = advised(&mut group, 0, remedy);
     group.seats[0].flags.push(flag);
     group.restart(0);
@@ -411,7 +361,7 @@ fn force_new_cluster(remedy: Remedy) {
 }
 
 fn restore_database(remedy: Remedy) {
-    for engine in [BTREE, "--backend=lsm"] {
+    for engine in [BTREE, LSM] {
         let mut group = cluster(1, &[engine]);
         let last = revision(&group);
         group.seats[0].stop();
