@@ -1,13 +1,14 @@
-//! Subcommands: `varve preflight`, `varve convert`, `varve gateway` and `varve grpc-proxy`.
+//! Subcommands: `varve preflight`, `varve convert`, `varve gateway`, `varve grpc-proxy` and `varve help`.
 //!
 //! The first argument selects the subcommand. Without one, the binary starts a member, so etcd command lines work unchanged.
 use std::ffi::OsString;
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 use std::process::ExitCode;
 
 mod convert;
 mod gateway;
 mod grpc_proxy;
+mod help;
 mod preflight;
 
 use clap::CommandFactory as _;
@@ -20,14 +21,28 @@ const MISUSE: u8 = 2;
 /// Runs the subcommand in `args`, which excludes the program name. Returns `None` if there is no subcommand.
 pub fn run(args: &[OsString]) -> Option<ExitCode> {
     let (name, args) = args.split_first()?;
-    let command = match name.to_str()? {
+    let command: fn(&[OsString]) -> ExitCode = match name.to_str()? {
         "convert" => convert::run,
         "gateway" => gateway::run,
         "grpc-proxy" => grpc_proxy::run,
+        "help" => print_help,
+        // In a pipe, `-h` lists every flag, as etcd's does.
+        "-h" if std::io::stdout().is_terminal() => |_: &[OsString]| print_help(&[]),
         "preflight" => preflight::run,
         _ => return None,
     };
     Some(command(args))
+}
+
+/// Prints the help of the command in `args`, or else the summary.
+fn print_help(args: &[OsString]) -> ExitCode {
+    let is_name = |arg: &&OsString| !arg.as_encoded_bytes().starts_with(b"-");
+    let mut args: Vec<_> = args.iter().take_while(is_name).cloned().collect();
+    args.push("--help".into());
+    run(&args).unwrap_or_else(|| {
+        tell(&mut std::io::stdout(), help::SUMMARY);
+        ExitCode::SUCCESS
+    })
 }
 
 /// Returns the full command-line definition, for generating man pages, shell completions and the flag reference.

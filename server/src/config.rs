@@ -222,6 +222,9 @@ pub struct Config {
     pub log_rotation: Option<LogRotation>,
     /// Log format.
     pub log_format: LogFormat,
+    /// Whether a flag, a variable or the file has a logging setting.
+    #[doc(hidden)]
+    pub has_log_settings: bool,
     /// Level of detail of `/metrics`.
     pub metrics: MetricsLevel,
     /// Distributed tracing settings for gRPC calls. `None` disables tracing.

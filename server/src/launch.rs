@@ -11,7 +11,8 @@ use std::process::ExitCode;
 
 use clap::Parser;
 use tokio::signal::unix::{SignalKind, signal};
-use varve_telemetry::logging::{FATAL, LogGuard};
+use varve_settings::hints::{self, unused};
+use varve_telemetry::logging::{FATAL, LogFormat, LogGuard};
 
 use crate::config::{Config, Environment, Parsed, mask_message};
 use crate::observe::logging;
@@ -28,8 +29,14 @@ pub(crate) fn read<A: Parser>(name: &str, args: &[OsString]) -> Result<A, ExitCo
             "warning: ignoring argument '{arg}'; to set a boolean flag, use --flag=value"
         ));
     }
-    let whole = std::iter::once(OsString::from(name)).chain(args);
-    A::try_parse_from(whole).map_err(|error| {
+    let whole = std::iter::once(OsString::from(name)).chain(args.clone());
+    let parsed = A::try_parse_from(whole).inspect(|_| {
+        let words = args.iter().filter_map(|arg| arg.to_str());
+        let typed: Vec<_> = words.filter_map(unused::flag_name).collect();
+        let command: Vec<_> = name.split(' ').chain(["start"]).collect();
+        unused::warn(&command, &typed, |flag| typed.contains(&flag));
+    });
+    parsed.map_err(|error| {
         if error.use_stderr() {
             // etcd's commands end with 1 where its server ends with 2.
             return fail(mask_message(&error.to_string()).trim_end());
@@ -46,7 +53,12 @@ pub(crate) fn log(debug: bool) -> Result<LogGuard, ExitCode> {
     let args = [format!("--log-level={level}")];
     let parsed = Config::parse(&args, &Environment::default());
     let started = match parsed {
-        Ok(Parsed::Run(run)) => logging::init(&run.config),
+        Ok(Parsed::Run(mut run)) => {
+            if !debug && hints::are_shown() {
+                run.config.log_format = LogFormat::Plain;
+            }
+            logging::init(&run.config)
+        }
         Ok(Parsed::Print(_)) => Err(io::ErrorKind::InvalidInput.into()),
         Err(error) => Err(io::Error::other(error)),
     };

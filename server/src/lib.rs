@@ -78,6 +78,8 @@ pub use varve_state::{
     Changes, Identity, MemberPlace, Reached, Recovered, ReplayError, RestoreOptions, Rewind,
     StartError, create, restore_archive, rewind, trial_restore,
 };
+#[doc(hidden)]
+pub use varve_telemetry::logging::fatal_line_as;
 pub use varve_telemetry::logging::{FATAL, LogGuard, fatal_line};
 pub use varve_telemetry::profile::heap;
 

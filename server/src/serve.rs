@@ -2,6 +2,7 @@
 //!
 //! A [`Supervisor`] decides when to stop. Listeners are bound before the data directory is touched, as in etcd, so
 //! that a port in use leaves the directory alone.
+mod banner;
 mod listeners;
 mod stop;
 mod warm_up;
@@ -16,7 +17,7 @@ use varve_state::StartError;
 
 pub(crate) use self::listeners::{Connector, max_message_bytes};
 use self::stop::Tasks;
-use crate::config::Config;
+use crate::config::{Config, LogFormat};
 use crate::duties::{self, corruption, join_check, promotion, publish, versions};
 use crate::listen::own_certificates;
 use crate::listen::peer_http::answer_early;
@@ -196,6 +197,9 @@ async fn serve(
         repair.finish();
         let connector = listeners::accept(core, ports, running, &mut tasks.clients);
         listeners::announce(core);
+        if core.config().log_format == LogFormat::Plain {
+            banner::print(core.config());
+        }
         promotion::rejoined(core).await;
         supervisor.ready(connector);
         std::future::pending().await
@@ -217,7 +221,7 @@ async fn serve(
         StopReason::Removed => "removed",
         StopReason::Failed(_) => "failed",
     };
-    tracing::info!(signal, "stopping");
+    tracing::info!(on_terminal = tracing::field::Empty, signal, "stopping");
     if !matches!(reason, StopReason::Failed(_)) {
         core.leave_leadership().await;
     }

@@ -71,7 +71,7 @@ pub(crate) fn run(mut config: Config) -> Result<(), StartError> {
             serving.spawn(Arc::clone(&endpoint).serve(port, stopped.clone()));
         }
         for url in &config.listen_client_urls {
-            tracing::info!(host = %url, "v2 proxy started listening on client requests");
+            tracing::info!(on_terminal = tracing::field::Empty, host = %url, "v2 proxy started listening on client requests");
         }
         launch::ready();
         // Connections are not drained, because a watch never ends by itself.

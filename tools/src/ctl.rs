@@ -27,12 +27,13 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::flags::{Invocation, Syntax};
+use crate::flags::{Invocation, Syntax, hints};
 use commands::Cli;
 use context::Context;
 use failure::{Exit, Failure};
 use line::environment::{self, variable};
 use line::parse::complaint;
+use line::suggestion::{Line, connection_flags};
 use output::{Form, tell};
 
 #[cfg(feature = "fuzzing")]
@@ -61,6 +62,7 @@ fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
     let command = line::help::with_layout(Cli::command());
     let args = args.into_iter().skip(1).collect();
     let mut invocation = Invocation::split(&command, Syntax::Etcdctl, args).map_err(complaint)?;
+    let typed = invocation.flag_names();
     if !invocation.is_help() {
         environment::apply(&mut invocation)?;
     }
@@ -69,6 +71,7 @@ fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
         global,
         command: asked,
     } = Cli::from_arg_matches(&matches).map_err(complaint)?;
+    invocation.warn_of_unused(&typed);
     if global.debug {
         for arg in command.get_arguments().filter(|arg| arg.is_global_set()) {
             let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
@@ -103,5 +106,30 @@ fn start(args: Vec<OsString>) -> Result<ExitCode, Failure> {
     let outcome = runtime.block_on(Box::pin(asked.run(&context, ends_with_dashes)));
     // A thread may still wait for standard input.
     runtime.shutdown_background();
-    outcome.map(|()| ExitCode::SUCCESS)
+    outcome
+        .map(|()| ExitCode::SUCCESS)
+        .map_err(|failure| suggest_doctor(failure, &invocation, &context))
+}
+
+/// After an outage, adds the `doctor` command for the same cluster. Only a terminal gets it, because scripts expect
+/// etcdctl's errors.
+fn suggest_doctor(mut failure: Failure, invocation: &Invocation<'_>, context: &Context) -> Failure {
+    let is_outage = match invocation.command_names()[..] {
+        ["doctor"] => false,
+        // These commands print each endpoint's error themselves.
+        ["defrag"] | ["endpoint", _] => {
+            failure.code == Exit::Error as u8 && !invocation.is_set("data-dir")
+        }
+        _ => failure.is_outage(),
+    };
+    if is_outage && hints::are_shown() {
+        let mut line = Line("varvectl doctor".to_owned());
+        connection_flags(&mut line, &context.global);
+        let hint = format!("To find the cause, run: {}", line.0);
+        match &mut failure.message {
+            Some(message) => message.extend(["\n", &hint]),
+            None => drop(tell(hint)),
+        }
+    }
+    failure
 }

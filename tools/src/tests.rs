@@ -1,7 +1,9 @@
 use std::ffi::OsString;
 
-use clap::{ArgMatches, Error};
+use clap::{ArgMatches, Command, Error};
 
+use crate::flags::hints::guesses::{GUESSES, PROGRAMS};
+use crate::flags::hints::unused::UNUSED;
 use crate::flags::{Invocation, Syntax, for_parsing};
 
 fn matches(line: &str) -> Result<ArgMatches, Error> {
@@ -181,5 +183,85 @@ fn every_argument_is_described() {
             assert!(arg.get_help().is_some(), "{command}: {}", arg.get_id());
         }
         commands.extend(command.get_subcommands().cloned());
+    }
+}
+
+fn all_programs() -> Vec<Command> {
+    let mut programs = crate::command_lines();
+    programs.push(varve_server::commands::command_line());
+    programs.iter_mut().for_each(Command::build);
+    programs
+}
+
+/// The command with these words, of which the first is the program.
+#[track_caller]
+fn find<'a>(programs: &'a [Command], line: &str) -> &'a Command {
+    let mut words = line.split_whitespace();
+    let name = words.next().unwrap();
+    let root = programs.iter().find(|it| it.get_name() == name).unwrap();
+    words.fold(root, |command, word| {
+        let child = command.find_subcommand(word);
+        child.unwrap_or_else(|| panic!("{line} does not exist"))
+    })
+}
+
+#[test]
+fn every_suggested_command_parses() {
+    for (_, line, _) in GUESSES {
+        let mut words = line.split(' ').map(str::to_owned);
+        let outcome = match &*words.next().unwrap() {
+            "varve" => {
+                let args: Vec<_> = words.map(|it| it.replace("HOST", "a.invalid")).collect();
+                let parsed =
+                    varve_server::Config::parse(&args, &varve_server::Environment::default());
+                assert!(parsed.is_ok(), "{line}: {parsed:?}");
+                continue;
+            }
+            "varveutl" => crate::utl::parse(words.map(OsString::from).collect()).map(drop),
+            _ => matches(line).map(drop),
+        };
+        if let Err(error) = outcome {
+            assert_eq!(
+                error.kind(),
+                clap::error::ErrorKind::DisplayHelp,
+                "{line}: {error}"
+            );
+        }
+    }
+    let programs = all_programs();
+    for (program, commands) in PROGRAMS {
+        for command in commands.split(' ') {
+            find(&programs, &format!("{program} {command}"));
+        }
+    }
+}
+
+#[test]
+fn every_command_is_suggested_by_the_other_programs() {
+    let guesses = GUESSES.iter().flat_map(|row| row.0.split('|'));
+    let listed = PROGRAMS.iter().flat_map(|row| row.1.split(' '));
+    let known: Vec<_> = guesses.chain(listed).chain(["help"]).collect();
+    for program in all_programs() {
+        for command in program.get_subcommands() {
+            assert!(known.contains(&command.get_name()), "{program} {command}");
+        }
+    }
+}
+
+#[test]
+fn every_unused_flag_exists() {
+    let programs = all_programs();
+    for (program, commands, flags, condition) in UNUSED {
+        let other = condition.split_once(" --").map(|(_, flag)| flag);
+        for name in commands.split('|') {
+            let command = find(&programs, &format!("{program} {name}"));
+            for flag in flags.split(' ').chain(other) {
+                let mut all = command.get_arguments();
+                assert!(
+                    all.any(|it| it.get_long() == Some(flag)),
+                    "{program} {name} --{flag}"
+                );
+            }
+        }
     }
 }

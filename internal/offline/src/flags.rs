@@ -11,10 +11,11 @@ pub mod values;
 use std::any::TypeId;
 use std::ffi::{OsStr, OsString};
 use std::io::Write as _;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, Parser};
+pub use varve_settings::hints;
 
 use crate::go_text::go_quoted;
 use lookup::{CommandPath, is_switch};
@@ -35,12 +36,27 @@ pub fn parse<T: Parser>(
     syntax: Syntax,
     args: impl IntoIterator<Item = OsString>,
 ) -> Result<T, Error> {
-    parse_args(syntax, args.into_iter().skip(1).collect())
+    let mut args: Vec<_> = args.into_iter().skip(1).collect();
+    // These programs have no commands, so `help` may also be a path.
+    if syntax == Syntax::Flag && args == ["help"] && Path::new("help").symlink_metadata().is_err() {
+        args = vec!["--help".into()];
+    }
+    parse_args(syntax, args)
 }
 
 /// Like [`parse`], without the program name.
 pub fn parse_args<T: Parser>(syntax: Syntax, args: Vec<OsString>) -> Result<T, Error> {
-    T::from_arg_matches(&Invocation::split(&T::command(), syntax, args)?.matches()?)
+    Invocation::split(&T::command(), syntax, args)?.parse()
+}
+
+/// Warns of the operands that a command has left over, which etcd's tools drop silently.
+pub fn warn_of_surplus(operands: impl IntoIterator<Item = impl AsRef<[u8]>>) {
+    for operand in operands {
+        hints::warn_ignored(format_args!(
+            "unexpected argument {}",
+            go_quoted(operand.as_ref())
+        ));
+    }
 }
 
 /// Converts a part of an argument back from bytes.
@@ -221,6 +237,58 @@ impl<'a> Invocation<'a> {
     /// The flags that the selected command inherits from its parents.
     pub fn inherited_flags(&self) -> Vec<&'a Arg> {
         self.path.inherited().collect()
+    }
+
+    /// The long names of the flags that have been set.
+    pub fn flag_names(&self) -> Vec<&'a str> {
+        let mut names: Vec<_> = self
+            .flags
+            .iter()
+            .filter_map(|(flag, _)| flag.get_long())
+            .collect();
+        names.dedup();
+        names
+    }
+
+    /// Warns of the flags in `typed` that the selected command does not use.
+    pub fn warn_of_unused(&self, typed: &[&str]) {
+        let is_in_effect = |name: &str| {
+            self.flags.iter().any(|(flag, value)| {
+                flag.get_long() == Some(name)
+                    && !value.is_empty()
+                    && (!is_switch(flag) || value == "true")
+            })
+        };
+        hints::unused::warn(&self.path.names().collect::<Vec<_>>(), typed, is_in_effect);
+    }
+
+    /// The operand, if there is exactly one.
+    pub(crate) fn only_operand(&self) -> Option<&OsStr> {
+        match &self.operands[..] {
+            [operand] => Some(operand),
+            [dashes, operand] if dashes == "--" => Some(operand),
+            _ => None,
+        }
+    }
+
+    /// The same arguments for the command `names`, or `None` if it lacks one of the flags.
+    pub(crate) fn redirect(&self, names: &[&str]) -> Option<Self> {
+        let mut names = names.iter().map(OsString::from).collect();
+        let path = CommandPath::extract(self.path.root(), false, &mut names).ok()?;
+        let flags = self.flags.iter();
+        let flags = flags.map(|(flag, value)| Some((path.long(flag.get_long()?)?, value.clone())));
+        Some(Self {
+            flags: flags.collect::<Option<_>>()?,
+            path,
+            ..self.clone()
+        })
+    }
+
+    /// Converts the arguments to the program's type, and warns of unused flags.
+    pub(crate) fn parse<T: Parser>(&self) -> Result<T, Error> {
+        let parsed = T::from_arg_matches(&self.matches()?)?;
+        self.warn_of_unused(&self.flag_names());
+        Ok(parsed)
     }
 
     /// Validates and converts the arguments with clap.

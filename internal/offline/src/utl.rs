@@ -7,12 +7,16 @@
 //! # Failure model
 //! `snapshot restore` makes a directory that is there whole or not at all (`new_cluster.rs` of the server). `defrag` and `migrate`
 //! are commits of the storage engine: each leaves the old database or the new one.
+use std::ffi::OsString;
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::CommandFactory as _;
+use clap::error::ErrorKind;
 
 use crate::console::{Console, report, with_console};
-use crate::flags::{self, Syntax};
+use crate::flags::hints::guesses;
+use crate::flags::{Invocation, Syntax};
 
 mod archive;
 #[doc(hidden)]
@@ -50,7 +54,7 @@ pub fn command_line() -> clap::Command {
 /// Exit codes are etcdutl's: 1 when something could not be done or the command line cannot be read, 4 for an output
 /// format that there is not, 128 for arguments that make no sense. `salvage` also uses 2 and 3, and `repair` 2.
 pub fn main() -> ExitCode {
-    match flags::parse(Syntax::Etcdctl, std::env::args_os()) {
+    match parse(std::env::args_os().skip(1).collect()) {
         Ok(cli) => execute(&cli).into(),
         Err(error) => {
             // There is nowhere to report a closed output stream.
@@ -58,6 +62,33 @@ pub fn main() -> ExitCode {
             u8::from(error.use_stderr()).into()
         }
     }
+}
+
+/// Parses the arguments after the program's name. Help is returned as an error.
+#[doc(hidden)]
+pub fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
+    let root = Cli::command();
+    let invocation = Invocation::split(&root, Syntax::Etcdctl, args)?;
+    let command = invocation.command_names().join(" ");
+    // `restore FILE` is `snapshot restore FILE`. A directory is more likely the WAL's source without its `--snapshot`, and
+    // restoring only its database would lose the newest writes.
+    let is_file = |operand| !Path::new(operand).is_dir();
+    let redirected = (command == "restore" && invocation.only_operand().is_some_and(is_file))
+        .then(|| invocation.redirect(&["snapshot", "restore"]));
+    let parsed = redirected.flatten().unwrap_or(invocation).parse();
+    parsed.map_err(
+        |error| match guesses::hint(&format!("varveutl {command}")) {
+            Some(hint) if error.kind() == ErrorKind::MissingRequiredArgument => {
+                let text = error.to_string();
+                let cause = text.trim_start_matches("error: ").split("\n\n").next();
+                clap::Error::raw(
+                    error.kind(),
+                    format!("{}\n{hint}", cause.unwrap_or_default()),
+                )
+            }
+            _ => error,
+        },
+    )
 }
 
 /// Runs a command and returns its exit code.
@@ -86,7 +117,7 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
         Command::Hashkv { file, rev } => hashkv::run(file, *rev, format()?, cli.timeout, console),
         Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
         Command::Migrate(args) => migrate::run(args, cli.timeout, console),
-        Command::Verify { data_dir, wal_dir } => verify::run(data_dir, wal_dir.as_deref(), console),
+        Command::Verify(args) => verify::run(args, console),
         Command::Repair(args) => return repair::run(args, console),
         Command::RepairMembers(args) => repair_members::run(args, cli.timeout, console),
         Command::Salvage(args) => return salvage::run(args, format()?, cli.timeout, console),

@@ -252,7 +252,7 @@ settings! {
         log_rotation_config_json: String, text("JSON");
         /// Enable debug logging
         debug: bool, BOOL, hidden();
-        /// Log format: json or console
+        /// Log format: json or console (default: json; on a terminal and without logging flags, a summary in plain text)
         log_format: String = "json", text("FORMAT");
         /// Logger name, accepted for compatibility. Logs always use zap's format
         logger: String, text("LOGGER");

@@ -19,6 +19,8 @@ pub mod flags;
 #[doc(hidden)]
 pub mod gates;
 #[doc(hidden)]
+pub mod hints;
+#[doc(hidden)]
 pub mod identity;
 mod known;
 mod pairs;

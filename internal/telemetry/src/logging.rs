@@ -1,4 +1,4 @@
-//! Log lines in the shapes operators of etcd know: zap's JSON and console encodings.
+//! Log lines in the shapes operators of etcd know: zap's JSON and console encodings, and plain text for a terminal.
 //!
 //! Every crate logs through `tracing`; this layer turns an event into one line on the thread that
 //! logs and hands it to a writer thread, so that a slow disk or terminal blocks no caller.
@@ -11,6 +11,7 @@
 mod format;
 mod journal;
 mod options;
+mod plain;
 mod rotation;
 mod rotation_config;
 mod timestamp;
@@ -89,10 +90,16 @@ fn open(output: &LogOutput, rotation: Option<LogRotation>) -> io::Result<Box<dyn
 
 /// The line that `main` prints where logging does not run yet: same shape, level fatal.
 pub fn fatal_line(message: &str, error: &str) -> String {
-    let mut line = format::Line::new("fatal", SystemTime::now());
+    fatal_line_as(LogFormat::Json, message, error)
+}
+
+/// Like [`fatal_line`], in any format.
+#[doc(hidden)]
+pub fn fatal_line_as(format: LogFormat, message: &str, error: &str) -> String {
+    let mut line = format::Line::new(format, "fatal", SystemTime::now());
     line.message(message);
     line.text("error", error);
-    String::from_utf8_lossy(&line.finish(LogFormat::Json, file!(), line!())).into_owned()
+    String::from_utf8_lossy(&line.finish(file!(), line!())).into_owned()
 }
 
 struct LogLayer {
@@ -103,7 +110,9 @@ struct LogLayer {
 
 impl LogLayer {
     fn wants(&self, metadata: &Metadata<'_>) -> bool {
-        if metadata.target() == FATAL {
+        if metadata.target() == FATAL
+            || self.format == LogFormat::Plain && metadata.fields().field("on_terminal").is_some()
+        {
             return true;
         }
         let least = match self.level {
@@ -133,11 +142,11 @@ impl<S: Subscriber> Layer<S> for LogLayer {
             Level::INFO => "info",
             _ => "debug",
         };
-        let mut line = format::Line::new(level, SystemTime::now());
+        let mut line = format::Line::new(self.format, level, SystemTime::now());
         event.record(&mut line);
         let file = metadata.file().unwrap_or("unknown");
         self.queue
-            .push(line.finish(self.format, file, metadata.line().unwrap_or(0)));
+            .push(line.finish(file, metadata.line().unwrap_or(0)));
     }
 }
 

@@ -10,7 +10,11 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
-use varve_server::{Config, ConfigError, Environment, FATAL, Parsed, Run, Warning};
+use tracing::field::Empty;
+use varve_server::{
+    Config, ConfigError, Environment, FATAL, LogFormat, LogLevel, Parsed, Run, Warning,
+};
+use varve_settings::hints::{self, guesses, unused};
 
 /// Requests allocate and free many small buffers on several threads; the system allocator pays a lock
 /// and fragmentation for that.
@@ -61,16 +65,47 @@ mod allocator {
     }
 }
 
+/// With one of these, a terminal gets the same log as a file.
+const LOG_FLAGS: [&str; 6] = [
+    "log-format",
+    "log-level",
+    "log-outputs",
+    "log-output",
+    "logger",
+    "debug",
+];
+
 fn main() -> ExitCode {
     varve_rpc::disable_nss_modules();
     let args: Vec<OsString> = std::env::args_os().skip(1).collect();
     if let Some(status) = varve_server::commands::run(&args) {
         return status;
     }
-    let parsed = arguments(args.into_iter())
+    let parsed = arguments(args.iter().cloned())
         .and_then(|args| Config::parse(&args, &Environment::of_process()));
+    let words: Vec<_> = args.iter().filter_map(|arg| arg.to_str()).collect();
+    let typed: Vec<_> = words
+        .iter()
+        .copied()
+        .filter_map(unused::flag_name)
+        .collect();
+    let is_set = |flag: &str| {
+        let variable = format!("ETCD_{}", flag.to_uppercase().replace('-', "_"));
+        typed.contains(&flag) || std::env::var_os(variable).is_some_and(|value| !value.is_empty())
+    };
+    // The configuration does not show these flags if it is invalid, or if a file overrides them.
+    let is_plain = hints::are_shown() && !LOG_FLAGS.into_iter().any(is_set);
     match parsed {
-        Ok(Parsed::Run(run)) => start(*run),
+        Ok(Parsed::Run(mut run)) => {
+            if is_plain && !run.config.has_log_settings {
+                (run.config.log_format, run.config.log_level) = (LogFormat::Plain, LogLevel::Warn);
+                // A file may have the setting that a flag depends on.
+                if !is_set("config-file") {
+                    unused::warn(&["varve"], &typed, is_set);
+                }
+            }
+            start(*run)
+        }
         Ok(Parsed::Print(text)) => match io::stdout().write_all(as_invoked(text).as_bytes()) {
             Ok(()) => ExitCode::SUCCESS,
             Err(_) => ExitCode::FAILURE,
@@ -80,7 +115,10 @@ fn main() -> ExitCode {
             ExitCode::FAILURE
         }
         Err(e) => {
-            say(&refusal(&e));
+            match guess(&words) {
+                Some(hint) => say(hint.trim_end()),
+                None => say(&refusal(&e, is_plain)),
+            }
             ExitCode::from(e.exit_code())
         }
     }
@@ -110,20 +148,40 @@ fn arguments(args: impl Iterator<Item = OsString>) -> Result<Vec<String>, Config
     .collect()
 }
 
+/// The error for a command line that starts with another program's command.
+fn guess(words: &[&str]) -> Option<String> {
+    let first = words.first()?;
+    let hint = words.get(..2).and_then(|two| guesses::hint(&two.join(" ")));
+    let hint = hint.or_else(|| guesses::hint(first))?;
+    Some(format!(
+        "error: unknown command {first:?} for \"varve\"\n{hint}"
+    ))
+}
+
 /// What is printed for a refused configuration: plain text where the command line cannot be read, one
 /// log line otherwise, as etcd does.
-fn refusal(e: &ConfigError) -> String {
+fn refusal(e: &ConfigError, is_plain: bool) -> String {
     let text = e.to_string();
     if e.exit_code() != 2 {
-        return varve_server::fatal_line("failed to verify flags", &text)
-            .trim_end()
-            .to_owned();
+        return fatal(is_plain, "failed to verify flags", &text);
     }
     if text.contains("--help") {
         text
     } else {
         format!("{text}\n\nFor more information, try '--help'.")
     }
+}
+
+/// The line for an error at a time when no logger is running.
+fn fatal(is_plain: bool, message: &str, error: &str) -> String {
+    let format = if is_plain {
+        LogFormat::Plain
+    } else {
+        LogFormat::Json
+    };
+    varve_server::fatal_line_as(format, message, error)
+        .trim_end()
+        .to_owned()
 }
 
 fn say(text: &str) {
@@ -133,10 +191,11 @@ fn say(text: &str) {
 
 fn start(run: Run) -> ExitCode {
     let Run { config, warnings } = run;
+    let is_plain = config.log_format == LogFormat::Plain;
     let guard = match varve_server::init_logging(&config) {
         Ok(guard) => guard,
         Err(e) => {
-            say(varve_server::fatal_line("failed to set up logging", &e.to_string()).trim_end());
+            say(&fatal(is_plain, "failed to set up logging", &e.to_string()));
             return ExitCode::FAILURE;
         }
     };
@@ -148,8 +207,21 @@ fn start(run: Run) -> ExitCode {
         initial_cluster = %config.initial_cluster,
         "starting a varve server"
     );
+    if is_plain {
+        tracing::info!(
+            on_terminal = Empty,
+            "Starting Varve {} as member {}. For the full log, add --log-level=info.",
+            env!("CARGO_PKG_VERSION"),
+            config.name
+        );
+    }
     for warning in &warnings {
-        warn(warning);
+        match warning {
+            Warning::FromFile { ignored, .. } if is_plain && !ignored.is_empty() => {
+                tracing::warn!("{warning}")
+            }
+            _ => warn(warning),
+        }
     }
     let outcome = varve_server::run(config.clone());
     let code = match &outcome {
@@ -157,7 +229,7 @@ fn start(run: Run) -> ExitCode {
         Err(e) if varve_server::repair_is_scheduled() => {
             tracing::error!(error = %e, "restarting to repair the data directory");
             drop(guard);
-            return restart();
+            return restart(is_plain);
         }
         Err(e) => {
             let advice = config.advise(e);
@@ -170,7 +242,7 @@ fn start(run: Run) -> ExitCode {
 }
 
 /// Replaces this process with a new one that has the same PID and arguments. Returns only if that fails.
-fn restart() -> ExitCode {
+fn restart(is_plain: bool) -> ExitCode {
     let mut args = std::env::args_os();
     let error = match std::env::current_exe() {
         Ok(program) => Command::new(program)
@@ -179,11 +251,11 @@ fn restart() -> ExitCode {
             .exec(),
         Err(error) => error,
     };
-    say(varve_server::fatal_line(
+    say(&fatal(
+        is_plain,
         "failed to restart; start the member again to repair it",
         &error.to_string(),
-    )
-    .trim_end());
+    ));
     ExitCode::FAILURE
 }
 

@@ -268,6 +268,15 @@ pub(crate) fn build(
             _ => None,
         },
         log_outputs,
+        has_log_settings: flags.debug.is_some()
+            || [
+                &flags.log_level,
+                &flags.log_format,
+                &flags.log_outputs,
+                &flags.logger,
+            ]
+            .into_iter()
+            .any(Option::is_some),
         log_format: super::choices::parse_log_format(&flags.log_format())?,
         metrics: {
             check_logger(flags.logger.as_deref(), warnings)?;

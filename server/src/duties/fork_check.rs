@@ -220,6 +220,7 @@ impl ForkCheck {
                     ..
                 } if committed > scan.last_index() && !core.has_leader() => {
                     tracing::info!(
+                        on_terminal = tracing::field::Empty,
                         peer_id,
                         committed,
                         "a peer has committed more entries; waiting for a leader that has them"

@@ -56,9 +56,10 @@ pub(crate) async fn complete_join(core: &Core) {
     {
         let promote = || async { core.promote_self().await.map_err(|error| error.to_string()) };
         become_voter(core, promote).await;
-        tracing::info!(local_member_id = %format_args!("{id:x}"), "joined the cluster as a voter");
+        tracing::info!(on_terminal = tracing::field::Empty, local_member_id = %format_args!("{id:x}"), "joined the cluster as a voter");
     } else if !promotes_itself(config, id) {
         tracing::info!(
+            on_terminal = tracing::field::Empty,
             "this member was added as a learner on purpose, and remains one until `varvectl member promote`"
         );
     }

@@ -92,6 +92,7 @@ pub(crate) async fn change_version(
     publish::cluster_version(core, &version, term).await?;
     if let Some((major, minor)) = from.filter(|from| *from > (3, 0) && *from < to) {
         tracing::info!(
+            on_terminal = tracing::field::Empty,
             "the cluster was upgraded from {major}.{minor}, and members of that version can no longer start; to \
              roll back, run `etcdctl downgrade enable {major}.{minor}`"
         );

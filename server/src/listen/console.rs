@@ -133,6 +133,20 @@ impl Reach {
     }
 }
 
+/// A listener on which a browser can open the console without a client certificate.
+pub(crate) fn url(config: &Config) -> Option<&Url> {
+    let reach = Reach::of(config)?;
+    let needs_certificate = (config.client_tls.as_ref())
+        .is_some_and(|tls| tls.client_cert_auth || tls.trusted_ca.is_some());
+    let urls = match &config.listen_client_http_urls[..] {
+        [] => &config.listen_client_urls,
+        urls => urls,
+    };
+    urls.iter()
+        .filter(|url| reach == Reach::All || is_loopback(url))
+        .find(|url| !(url.is_unix() || url.is_secure() && needs_certificate))
+}
+
 fn client_urls(config: &Config) -> impl Iterator<Item = &Url> {
     let urls = config.listen_client_urls.iter();
     urls.chain(&config.listen_client_http_urls)

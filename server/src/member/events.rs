@@ -180,7 +180,10 @@ impl Observer for MemberObserver {
             DiskState::Slow => tracing::warn!(
                 "the disk is much slower than the peers'; serving unsynced entries from memory"
             ),
-            _ => tracing::info!("the disk has recovered"),
+            _ => tracing::info!(
+                on_terminal = tracing::field::Empty,
+                "the disk has recovered"
+            ),
         }
     }
 

@@ -183,6 +183,7 @@ impl Enrollment {
         if traces.record.as_ref() != Some(&record) {
             record.write(&repair.fs, &repair.dir)?;
             tracing::info!(
+                on_terminal = tracing::field::Empty,
                 local_member_id = %format_args!("{id:x}"),
                 promotes_itself = record.promotes,
                 "the cluster has added this member"

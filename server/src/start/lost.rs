@@ -50,6 +50,7 @@ impl Timelines {
         })?;
         if matches!(ownership, Ownership::Unrelated) {
             tracing::info!(
+                on_terminal = tracing::field::Empty,
                 archive = url,
                 "the archive has no data for this member; starting empty"
             );
@@ -114,6 +115,7 @@ impl Timelines {
         }
 
         tracing::info!(
+            on_terminal = tracing::field::Empty,
             archive = url,
             timeline = history,
             "restoring the data directory from the archive"
@@ -178,6 +180,7 @@ fn inspect(
         ownership => return Ok((first, ownership)),
     };
     tracing::info!(
+        on_terminal = tracing::field::Empty,
         archive = url,
         "checking whether another member is still writing to the archive"
     );

@@ -43,7 +43,7 @@ use super::turns::lock::Lock;
 
 /// A command-line client for etcd and Varve, compatible with etcdctl.
 #[derive(Debug, Parser)]
-#[command(name = "varvectl", arg_required_else_help = true)]
+#[command(name = "varvectl", version, arg_required_else_help = true)]
 pub(crate) struct Cli {
     #[command(flatten)]
     pub(crate) global: Global,

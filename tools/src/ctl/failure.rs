@@ -9,6 +9,15 @@ const BROKEN_PIPE: u8 = 128 + 13;
 
 const LOGIN_FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
 
+/// Parts of the errors that an outage causes.
+const OUTAGES: [&str; 5] = [
+    "deadline exceeded",
+    "request timed out",
+    "no leader",
+    "code = Unavailable",
+    "failed to connect",
+];
+
 /// The advice after a timeout.
 pub(crate) const TIMEOUT_HINT: &str = "a member may be unreachable, or the cluster may have lost quorum, which password \
     logins and linearizable reads require; run varvectl doctor with the endpoints of all members";
@@ -56,6 +65,12 @@ impl Failure {
             message.extend(["; ", TIMEOUT_HINT]);
         }
         self
+    }
+
+    /// Whether the cluster was unreachable, had no leader or did not respond in time.
+    pub(crate) fn is_outage(&self) -> bool {
+        let message = self.message.as_deref().unwrap_or_default();
+        OUTAGES.iter().any(|text| message.contains(text))
     }
 
     /// The reason is on standard error already.

@@ -34,6 +34,7 @@ mod salvage;
 mod salvage_random;
 mod salvage_servers;
 mod stored;
+mod terminal;
 mod tool;
 mod undo;
 mod undo_at_time;

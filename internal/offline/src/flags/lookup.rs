@@ -3,6 +3,7 @@ use std::ffi::OsString;
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, Command, Error};
+use varve_settings::hints::guesses;
 
 use crate::go_text::go_quoted;
 
@@ -85,13 +86,20 @@ impl<'a> CommandPath<'a> {
         if allow_prefix && let [only] = candidates[..] {
             return Ok(only);
         }
-        let hint = suggest(name, "", self.leaf.get_subcommands().map(Command::get_name));
+        let known = self.leaf.get_subcommands().map(Command::get_name);
+        let hint = self.guess(name).unwrap_or_else(|| suggest(name, "", known));
         let (name, parent) = (
             go_quoted(name.as_bytes()),
             self.names().collect::<Vec<_>>().join(" "),
         );
         let message = format!("unknown command {name} for \"{parent}\"\n{hint}");
         Err(Error::raw(ErrorKind::InvalidSubcommand, message))
+    }
+
+    /// The commands that the user may mean if the unknown `word` follows the selected command.
+    fn guess(&self, word: &str) -> Option<String> {
+        let words: Vec<&str> = self.names().skip(1).collect();
+        guesses::hint(&[&words[..], &[word]].concat().join(" "))
     }
 
     pub(super) fn root(&self) -> &'a Command {
@@ -139,7 +147,10 @@ impl<'a> CommandPath<'a> {
     }
 
     pub(super) fn unknown_flag(&self, name: &str) -> Error {
-        let hint = suggest(name, "--", self.flags().filter_map(Arg::get_long));
+        let known = self.flags().filter_map(Arg::get_long);
+        let hint = self
+            .guess(&format!("--{name}"))
+            .unwrap_or_else(|| suggest(name, "--", known));
         Error::raw(
             ErrorKind::UnknownArgument,
             format!("unknown flag: --{name}\n{hint}"),

@@ -21,7 +21,8 @@ use crate::flags::values::duration;
 const EXAMPLES: &str = "\
 Examples:
   varveutl snapshot status backup.db -w table
-  varveutl snapshot restore backup.db --data-dir /var/lib/etcd
+  varveutl verify backup.db
+  varveutl restore backup.db --data-dir /var/lib/etcd
   varveutl snapshot restore backup.db --certs-dir tls --advertise-host 10.0.0.1
   varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
   varveutl restore --snapshot backup.db --data-dir /var/lib/restored /var/lib/etcd
@@ -62,7 +63,10 @@ pub enum Command {
         #[command(subcommand)]
         command: SnapshotCommand,
     },
-    /// Restore a data directory from an archive, or from a snapshot and a WAL (point-in-time recovery)
+    /// Restore a data directory from a snapshot, an archive, or a snapshot and a WAL (point-in-time recovery)
+    #[command(override_usage = "varveutl restore [OPTIONS] <FILE>
+       varveutl restore [OPTIONS] --from <URL> --data-dir <DIR>
+       varveutl restore [OPTIONS] --snapshot <FILE> --data-dir <DIR> <SOURCE>...")]
     Restore(Recovery),
     /// Create a new cluster from a stopped standby's data directory, after losing the primary site
     Promote(Promote),
@@ -102,15 +106,8 @@ pub enum Command {
     Migrate(Migrate),
     /// Show why a stopped member's database is unusable, and replace it if you confirm the plan
     Repair(super::repair::Repair),
-    /// Check that the WAL and database are intact and that a member can start from them; exit with 1 if not
-    Verify {
-        /// Data directory
-        #[arg(long, value_name = "DIR")]
-        data_dir: PathBuf,
-        /// WAL directory [default: member/wal in the data directory]
-        #[arg(long, value_name = "DIR")]
-        wal_dir: Option<PathBuf>,
-    },
+    /// Check that a snapshot is intact, or that a member can start from a data directory; exit with 1 if not
+    Verify(Verify),
     /// Copy the readable data of a corrupt database to a new snapshot, and list what was lost
     Salvage(Salvage),
     /// Print the varveutl version and the compatible etcdutl version
@@ -200,6 +197,20 @@ pub struct Recovery {
     pub(super) raise: Raise,
     #[command(flatten)]
     pub(super) member: NewMember,
+}
+
+/// What to verify.
+#[derive(Args, Debug)]
+pub struct Verify {
+    /// Snapshot file, which may be compressed, or data directory
+    #[arg(required_unless_present = "data_dir", conflicts_with = "data_dir")]
+    pub(super) path: Option<PathBuf>,
+    /// Data directory
+    #[arg(long, value_name = "DIR")]
+    pub(super) data_dir: Option<PathBuf>,
+    /// WAL directory [default: member/wal in the data directory]
+    #[arg(long, value_name = "DIR")]
+    pub(super) wal_dir: Option<PathBuf>,
 }
 
 /// How to migrate.

@@ -2,12 +2,13 @@
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, anyhow};
 use varve_syntax::human_bytes;
 use varve_vfs::RealFs;
 
 use super::database::Target;
 use crate::console::Console;
+use crate::flags::hints::guesses;
 
 /// Shortens the database of a member that does not run.
 pub(super) fn run(data_dir: &Path, timeout: Duration, console: &mut Console<'_>) -> Result<()> {
@@ -21,7 +22,14 @@ pub(super) fn run(data_dir: &Path, timeout: Duration, console: &mut Console<'_>)
         engine.prepare_reopening();
         Ok(reclaimed)
     };
-    let reclaimed = reclaim().with_context(failed)?;
+    let reclaimed = reclaim().with_context(failed).map_err(|error| {
+        let kind = error.downcast_ref().map(varve_backend::Error::kind);
+        let is_locked = matches!(kind, Some(varve_backend::ErrorKind::Locked { .. }));
+        match guesses::hint("defrag --cluster").filter(|_| is_locked) {
+            Some(hint) => anyhow!("{error:#}\n{}", hint.trim_end()),
+            None => error,
+        }
+    })?;
     console.note(&format_args!(
         "{}: {} before, {} after",
         data_dir.display(),

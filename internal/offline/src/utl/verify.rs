@@ -1,4 +1,4 @@
-//! `verify`: whether a member could start from a data directory and would find all that it had.
+//! `verify`: whether a member could start from a data directory and would find all that it had, or whether a snapshot is intact.
 //!
 //! The log and the database are checked as by `etcd-dump-wal --verify` and `etcd-dump-db check`, and then examined as by
 //! the server's startup.
@@ -12,6 +12,8 @@ use varve_state::directory::locate::locate;
 use varve_state::directory::plan::Plan;
 use varve_state::directory::read_only::ReadOnlyFs;
 
+use super::args::Verify;
+use super::exit::bad_arguments;
 use crate::console::Console;
 use crate::dump_db::{self, DbFile};
 use crate::dump_wal;
@@ -20,8 +22,25 @@ use crate::wal_reader::Place;
 /// How long the copy of a running member's database may go without progress.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Checks a data directory. An error when something is wrong with it.
-pub(super) fn run(
+/// Checks a snapshot or a data directory. An error when something is wrong with it.
+pub(super) fn run(args: &Verify, console: &mut Console<'_>) -> Result<()> {
+    let path = args.path.as_ref().or(args.data_dir.as_ref());
+    let path = path.context("a snapshot or a data directory is required")?;
+    if args.data_dir.is_some() || path.is_dir() {
+        return check_directory(path, args.wal_dir.as_deref(), console);
+    }
+    if args.wal_dir.is_some() {
+        return Err(bad_arguments("--wal-dir requires a data directory"));
+    }
+    let file = DbFile::locate(path, TIMEOUT, console.is_watched())?;
+    file.check_is_restorable()?;
+    if !dump_db::check::run(&file, false, console)? {
+        bail!("{} is corrupt", path.display());
+    }
+    Ok(())
+}
+
+fn check_directory(
     data_dir: &Path,
     wal_dir: Option<&Path>,
     console: &mut Console<'_>,

@@ -1,26 +1,32 @@
-//! One log line: collected from an event's fields, then written as JSON or for the console.
+//! One log line: collected from an event's fields, then written in one of the formats.
 
 use std::fmt::{self, Write as _};
 use std::time::SystemTime;
 
 use tracing::field::{Field, Visit};
 
+use super::plain::Plain;
 use super::timestamp;
 use crate::logging::options::LogFormat;
 
 /// A line under construction.
 pub(super) struct Line {
+    format: LogFormat,
     level: &'static str,
     time: SystemTime,
     message: String,
     /// `,"name":value` for each field, in the order logged.
     fields: Vec<u8>,
+    /// The fields in [`LogFormat::Plain`], which leaves `fields` empty.
+    plain: Plain,
     scratch: String,
 }
 
 impl Line {
-    pub(super) fn new(level: &'static str, time: SystemTime) -> Self {
+    pub(super) fn new(format: LogFormat, level: &'static str, time: SystemTime) -> Self {
         Self {
+            format,
+            plain: Plain::default(),
             level,
             time,
             message: String::new(),
@@ -35,11 +41,17 @@ impl Line {
 
     /// Adds a field with a text.
     pub(super) fn text(&mut self, name: &str, value: &str) {
+        if self.format == LogFormat::Plain {
+            return self.plain.add(name, value);
+        }
         self.name(name);
         quote(&mut self.fields, value);
     }
 
     fn raw(&mut self, field: &Field, value: fmt::Arguments<'_>) {
+        if self.format == LogFormat::Plain {
+            return self.plain.add(field.name(), &value.to_string());
+        }
         self.name(field.name());
         self.scratch.clear();
         // Writing to a String cannot fail.
@@ -55,10 +67,16 @@ impl Line {
     }
 
     /// The finished line, with its line feed.
-    pub(super) fn finish(self, format: LogFormat, file: &str, line: u32) -> Vec<u8> {
+    pub(super) fn finish(self, file: &str, line: u32) -> Vec<u8> {
         let caller = format!("{}:{line}", short_path(file));
         let mut out = Vec::with_capacity(128 + self.message.len() + self.fields.len());
-        match format {
+        match self.format {
+            LogFormat::Plain => {
+                return self
+                    .plain
+                    .finish(self.level, self.time, &self.message)
+                    .into();
+            }
             LogFormat::Json => {
                 out.extend_from_slice(b"{\"level\":\"");
                 out.extend_from_slice(self.level.as_bytes());

@@ -39,4 +39,7 @@ pub enum LogFormat {
     Json,
     /// Human-readable, tab-separated columns.
     Console,
+    /// Plain text for a terminal. An event with the field `on_terminal = tracing::field::Empty` is printed at any level.
+    #[doc(hidden)]
+    Plain,
 }

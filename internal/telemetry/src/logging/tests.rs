@@ -156,3 +156,37 @@ fn a_fatal_line_needs_no_logger() {
         (&"fatal".into(), &"because \\".into())
     );
 }
+
+#[test]
+fn plain_text_has_the_marked_lines_the_problems_and_their_advice() {
+    let log = || {
+        tracing::info!("saved snapshot");
+        tracing::info!(on_terminal = tracing::field::Empty, "Ready");
+        tracing::warn!(
+            user_name = "a\x1b[2J\r\n\u{9b}\u{202e}\u{e9}. Next command: b",
+            count = 3,
+            "rejected \x07"
+        );
+        tracing::error!(target: FATAL, error = "disk full", advice = "free space. Next command: df", "stopped");
+    };
+    let lines = logged(LogLevel::Warn, LogFormat::Plain, log);
+    let (time, warning) = lines[1].split_once(' ').unwrap();
+    assert_eq!(time.replace(char::is_numeric, "0"), "00:00:00Z");
+    assert_eq!(lines[0], "Ready");
+    assert_eq!(
+        warning,
+        "warning: rejected \\u{7} (user-name=a\\u{1b}[2J\\r\\n\\u{9b}\\u{202e}\u{e9}. Next command: b, count=3)"
+    );
+    assert_eq!(
+        lines[2..],
+        [
+            "error: stopped: disk full",
+            "  advice: free space",
+            "  next command: df"
+        ]
+    );
+
+    assert_eq!(logged(LogLevel::Warn, LogFormat::Json, log).len(), 2);
+    let lines = logged(LogLevel::Info, LogFormat::Json, log);
+    assert!(lines[1].ends_with(r#""msg":"Ready"}"#), "{lines:?}");
+}

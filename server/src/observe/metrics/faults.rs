@@ -118,7 +118,10 @@ impl Faults {
                 advice = "free disk space or file descriptors now, and do not delete anything in the data directory",
                 "failed to commit to the database; keeping writes in the WAL and in memory"
             ),
-            (None, 1) => tracing::info!("the database is up to date again"),
+            (None, 1) => tracing::info!(
+                on_terminal = tracing::field::Empty,
+                "the database is up to date again"
+            ),
             _ => {}
         }
         self.commits_deferred.set(error.is_some().into());

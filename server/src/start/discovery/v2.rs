@@ -269,6 +269,7 @@ impl Service {
         while state.members.0.len() < state.size {
             let (size, found) = (state.size, state.members.0.len());
             tracing::info!(
+                on_terminal = tracing::field::Empty,
                 needed_peers = size,
                 found_peers = found,
                 "found peers from discovery server; waiting for more"

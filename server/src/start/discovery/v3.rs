@@ -144,6 +144,7 @@ impl Service<'_> {
         while members.0.len() < size {
             let (found, token) = (members.0.len(), self.token);
             tracing::info!(
+                on_terminal = tracing::field::Empty,
                 token,
                 cluster_size = size,
                 found_peers = found,

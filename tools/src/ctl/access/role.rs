@@ -14,6 +14,7 @@ use super::user::one;
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Answer;
+use crate::flags::warn_of_surplus;
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
@@ -169,6 +170,7 @@ async fn grant(context: &Context, args: Vec<OsString>, range: &Range) -> Result<
         }
     };
     let [key, range_end] = range.of(key.into_vec(), args.next().map(OsString::into_vec))?;
+    warn_of_surplus(args.map(OsString::into_vec));
     let request = AuthRoleGrantPermissionRequest {
         name: name.clone(),
         perm: Some(Permission {
@@ -191,6 +193,7 @@ async fn revoke(context: &Context, args: Vec<OsString>, range: &Range) -> Result
     };
     let (role, shown) = (text(role)?, key.clone().into_vec());
     let [key, end] = range.of(key.into_vec(), args.next().map(OsString::into_vec))?;
+    warn_of_surplus(args.map(OsString::into_vec));
     let request = AuthRoleRevokePermissionRequest {
         role: role.clone(),
         key: key.into(),

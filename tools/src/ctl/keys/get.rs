@@ -12,7 +12,7 @@ use super::at_time::revision_at;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::{Answer, Format};
-use crate::flags::values;
+use crate::flags::{values, warn_of_surplus};
 
 #[derive(Debug, Args)]
 pub(crate) struct Get {
@@ -93,7 +93,10 @@ pub(super) fn range(
     }
     match args.next() {
         Some(_) if prefix || from_key => Err(Failure::arguments(TOO_MANY)),
-        Some(end) => Ok([key, end]),
+        Some(end) => {
+            warn_of_surplus(args);
+            Ok([key, end])
+        }
         None if prefix => {
             let range = range_prefix(key);
             Ok([range.key.into(), range.range_end.into()])

@@ -11,6 +11,7 @@ use crate::console::Progress;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::{Format, say};
+use crate::flags::hints::guesses;
 use crate::go_text::go_quoted;
 
 #[derive(Debug, Args)]
@@ -42,7 +43,21 @@ impl Import {
             &self.file,
             &self.temp_dir.unwrap_or_else(std::env::temp_dir),
             &rules,
-        )?;
+        )
+        .map_err(|mut failure| {
+            // `undelete KEY` is a natural guess.
+            if command == "undelete"
+                && self.file.as_os_str() != "-"
+                && !self.file.is_file()
+                && let (Some(message), Some(hint)) = (&mut failure.message, guesses::hint(command))
+            {
+                message.extend([
+                    "\nundelete reads a file of deleted keys.\n",
+                    hint.trim_end(),
+                ]);
+            }
+            failure
+        })?;
         let purpose = if lines.has_deletions {
             Purpose::Undelete
         } else {

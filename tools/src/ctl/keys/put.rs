@@ -9,7 +9,7 @@ use varve_client::proto::etcdserverpb::PutRequest;
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Answer;
-use crate::flags::values;
+use crate::flags::{values, warn_of_surplus};
 
 #[derive(Debug, Args)]
 pub(crate) struct Put {
@@ -67,6 +67,7 @@ impl Put {
                     Failure::arguments(MISSING)
                 })?,
         };
+        warn_of_surplus(args);
         let lease = values::lease_id(&self.lease).map_err(|error| {
             Failure::arguments(format_args!("bad lease ID ({error}), expecting ID in Hex"))
         })?;

@@ -12,7 +12,7 @@ use varve_client::{Client, Error, prefix_end};
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure, words};
 use crate::ctl::output::{Answer, Form, say, tell};
-use crate::flags::values;
+use crate::flags::{values, warn_of_surplus};
 use arguments::Range;
 use handler::Handler;
 
@@ -53,6 +53,12 @@ impl Watch {
         let connected = context.connect_or_wait(&client, &context.global.user);
         let client = client.clone().requiring_leader();
         if self.interactive {
+            warn_of_surplus(
+                self.args
+                    .iter()
+                    .chain(&self.command)
+                    .map(|arg| arg.as_encoded_bytes()),
+            );
             connected.await?;
             return interactive::run(&client, context.form, from_environment).await;
         }

@@ -16,14 +16,17 @@ pub(crate) fn message(error: &clap::Error) -> String {
         .to_owned()
 }
 
-/// Converts a parse error to a failure. A help request is printed and exits with code 0.
+/// Converts a parse error to a failure. A help or version request is printed and exits with code 0.
 pub(crate) fn complaint(error: clap::Error) -> Failure {
     match (error.kind(), error.get(ContextKind::InvalidArg)) {
-        (ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand, _) => {
-            say(error.to_string().trim_end())
-                .err()
-                .unwrap_or(Failure::told(0))
-        }
+        (
+            ErrorKind::DisplayHelp
+            | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand
+            | ErrorKind::DisplayVersion,
+            _,
+        ) => say(error.to_string().trim_end())
+            .err()
+            .unwrap_or(Failure::told(0)),
         (ErrorKind::UnknownArgument, Some(operand)) => {
             Failure::arguments(format_args!("unexpected argument \"{operand}\""))
         }

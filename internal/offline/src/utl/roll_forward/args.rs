@@ -11,7 +11,8 @@ pub(crate) struct FromWal {
     #[arg(id = "replay", long = "snapshot", value_name = "FILE", requires = "sources",
         conflicts_with_all = ["from", "archive_key_file", "parallel", "to_time", "timeline"])]
     pub(crate) snapshot: Option<PathBuf>,
-    /// With --snapshot: a member's data directory, its WAL directory, or WAL segments. They are only read
+    /// A snapshot file to restore, as `snapshot restore` does. With --snapshot: a member's data directory, its WAL
+    /// directory, or WAL segments. They are only read
     #[arg(value_name = "SOURCE", requires = "replay")]
     pub(super) sources: Vec<PathBuf>,
     /// WAL directory of the SOURCE data directory [default: member/wal in it]

@@ -3,6 +3,7 @@ use std::ffi::OsString;
 use std::os::unix::ffi::OsStringExt as _;
 
 use crate::ctl::failure::Failure;
+use crate::flags::warn_of_surplus;
 
 pub(super) const NO_COMMAND: &str = "bad number of arguments (found separator --, but no commands)";
 const NO_KEY: &str = "bad number of arguments";
@@ -42,11 +43,12 @@ impl Range {
             (None, Some(preset)) => Ok(preset.clone()),
             (Some(_), Some(_)) => Err(Failure::arguments(TWO_KEYS)),
             (None, None) => Err(Failure::arguments(NO_KEY)),
-            (Some(key), None) => Ok(Self {
-                key,
+            (Some(key), None) => {
                 // etcdctl uses the range end only if it is the last argument.
-                end: args.next().filter(|_| args.len() == 0),
-            }),
+                let end = if args.len() == 1 { args.next() } else { None };
+                warn_of_surplus(args);
+                Ok(Self { key, end })
+            }
         }
     }
 }
