@@ -223,6 +223,7 @@ fn a_wrong_guess_names_the_right_command() {
 #[ignore = "needs the program script"]
 fn an_outage_suggests_doctor_for_the_same_cluster() {
     let shell = Shell::new();
+    std::fs::write(shell.dir.path().join("empty"), "\n\n\n").unwrap();
     let endpoint = &shell.endpoint;
     let hint =
         format!("To find the cause, run: varvectl doctor --endpoints {endpoint} --user root\n");
@@ -233,7 +234,7 @@ fn an_outage_suggests_doctor_for_the_same_cluster() {
         ("endpoint health", 1),
         ("defrag", 1),
         ("history a", 1),
-        ("txn < /dev/null", 2),
+        ("txn < empty", 2),
     ] {
         let line = format!(
             "ETCDCTL_ENDPOINTS= varvectl --endpoints {endpoint} --user root:secret --dial-timeout 50ms \
