@@ -1,9 +1,9 @@
 #!/usr/bin/env python3
-"""Tests the Helm chart: packaging/helm/chart_test.py BIN_DIR [Manifests] [Lifecycle]
+"""Tests the Helm chart: packaging/helm/chart_test.py BIN_DIR [Manifests] [Lifecycle] [NewController]
 
-Needs root and `.ci/install kubernetes apiserver helm`. Manifests uses a real API server. Lifecycle adds the real
-StatefulSet and Job controllers, and runs their pods with fake_node.py. After a failure, the logs stay in the directory
-that is printed.
+Needs root and `.ci/install kubernetes apiserver statefulset helm`. Manifests uses a real API server. Lifecycle adds the
+real StatefulSet and Job controllers, and runs their pods with fake_node.py. NewController repeats that with the
+StatefulSet controller of Kubernetes 1.37. After a failure, the logs stay in the directory that is printed.
 """
 
 import json
@@ -126,6 +126,17 @@ class Manifests(Release):
             self.set_pods(*states)
             self.deploy(image={"repository": "varve", "tag": str(tag)})
         self.assertEqual(self.stateful_set()["spec"]["updateStrategy"]["type"], "RollingUpdate")
+
+    def test_an_upgrade_does_not_stop_voters_that_are_not_ready_yet(self) -> None:
+        self.deploy()
+        change = {"extraArgs": ["--log-level=warn"]}
+        for second, third in [("started", "started"), ("started", "missing"), ("terminating", "started")]:
+            self.set_pods("ready", second, third)
+            self.rejects("while db-1, db-2 are not ready", **change)
+        self.set_pods("started", "started", "started")
+        self.rejects("while db-0, db-1, db-2 are not ready", **change)
+        self.set_pods("ready", "ready", "started")
+        self.deploy(**change)
 
     def test_a_new_pod_is_not_ready_until_dns_caches_have_expired(self) -> None:
         def delay(name: str) -> object:
@@ -390,10 +401,13 @@ class Manifests(Release):
 
 
 class Lifecycle(Release):
+    new_statefulset = False
+
     @classmethod
     def setUpClass(cls) -> None:
         create_bridge()
-        cls.api.start_controllers()
+        cls.addClassCleanup(cls.api.close, keep=len(cls.api.processes))
+        cls.api.start_controllers(new_statefulset=cls.new_statefulset)
 
     def setUp(self) -> None:
         super().setUp()
@@ -410,15 +424,14 @@ class Lifecycle(Release):
     def ctl(self, *arguments: str, member: int = 0) -> str:
         return run(*self.members()[member].command("varvectl", "--command-timeout=60s", *self.login, *arguments))
 
+    def voters(self) -> set[int]:
+        members = json.loads(self.ctl("member", "list", "-wjson"))["members"]
+        return {member["ID"] for member in members if not member.get("isLearner")}
+
     def check(self, step: str) -> set[int]:
         """Writes a key, checks that every member has the keys of all steps, and returns the member IDs."""
         size = self.values.get("replicas") or self.values.get("members", 3)
-
-        def voters() -> set[int]:
-            members = json.loads(self.ctl("member", "list", "-wjson"))["members"]
-            return {member["ID"] for member in members if not member.get("isLearner")}
-
-        wait_for(step, lambda: len(self.members()) == size and len(voters()) == size)
+        wait_for(step, lambda: len(self.members()) == size and len(self.voters()) == size)
         self.ctl("put", f"step/{len(self.steps):02}", step)
         self.steps.append(step)
         for member in range(size):
@@ -426,7 +439,7 @@ class Lifecycle(Release):
             self.assertEqual(stored.splitlines(), self.steps)
         self.assertIn("Authentication Status: true", self.ctl("auth", "status"))
         print(f"  {step}: {[pod.address for pod in self.members()]}", flush=True)
-        return voters()
+        return self.voters()
 
     def curl(self, client: Path, port: int) -> str:
         """Connects to db-0 with the certificate and key that are named after `client`."""
@@ -591,10 +604,43 @@ class Lifecycle(Release):
         self.check("resize")
 
 
+class NewController(Lifecycle):
+    new_statefulset = True
+
+    def test_an_upgrade_just_after_growing_keeps_the_quorum(self) -> None:
+        def running() -> set[Pod]:
+            return {pod for pod in list(self.node.pods.values()) if pod.container["name"] == "varve" and pod.started}
+
+        self.values["members"] = 1
+        self.helm("install")
+        self.check("install")
+        self.node.delays_readiness = True
+        self.values["replicas"] = 3
+        self.helm("upgrade")
+        wait_for("three voters", lambda: len(running()) == len(self.voters()) == 3)
+        voters, ready = running(), set(self.members())
+        self.assertEqual(len(ready), 1)
+
+        self.values["extraArgs"] = ["--max-txn-ops=256"]
+        self.assertRaisesRegex(CommandError, "while db-1, db-2 are not ready", self.helm, "upgrade")
+        self.assertEqual(running(), voters)
+
+        # The control: without the chart's check, the controller stops both new voters, although neither has become ready.
+        self.kubectl("rollout", "restart", "statefulset/db")
+        wait_for("two voters to stop", lambda: running() & voters == ready)
+
+        self.node.delays_readiness = False
+        self.kubectl("rollout", "status", "statefulset/db")
+        self.helm("upgrade")
+        self.kubectl("rollout", "status", "statefulset/db")
+        self.check("upgrade")
+
+
 def run_isolated() -> int:
     """Runs this script in private namespaces, with none of the caller's Kubernetes or proxy settings."""
     work = tempfile.mkdtemp(prefix="varve-chart-")
-    env = {name: os.environ[name] for name in ("VARVE_HELM", "VARVE_CRDS", "VARVE_KUBERNETES_APISERVER")}
+    programs = ("VARVE_HELM", "VARVE_CRDS", "VARVE_KUBERNETES_APISERVER", "VARVE_KUBERNETES_STATEFULSET")
+    env = {name: os.environ[name] for name in programs}
     env |= {"PATH": f"{os.environ['VARVE_KUBERNETES']}:{os.environ['PATH']}", "VARVE_CHART_WORK": work}
     env |= {"HOME": work, "KUBECONFIG": f"{work}/kubeconfig"}
     isolate = ["unshare", "--net", "--pid", "--kill-child", "--mount-proc"]
@@ -616,4 +662,5 @@ if __name__ == "__main__":
     lifecycle = {name.partition(".")[0] for name in sys.argv[2:]} != {"Manifests"}
     Release.api = ControlPlane(Release.binaries, Path(os.environ["VARVE_CHART_WORK"]), for_controllers=lifecycle)
     with closing(Release.api):
-        unittest.main(argv=[sys.argv[0], *sys.argv[2:]], defaultTest=["Manifests", "Lifecycle"], verbosity=2)
+        everything = ["Manifests", "Lifecycle", "NewController"]
+        unittest.main(argv=[sys.argv[0], *sys.argv[2:]], defaultTest=everything, verbosity=2)

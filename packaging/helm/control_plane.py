@@ -73,8 +73,13 @@ class ControlPlane:
         )
         wait_for("the API server", lambda: self.request("GET", "/readyz"))
 
-    def start_controllers(self) -> None:
-        controllers = "--controllers=statefulset,job,garbagecollector,serviceaccount,pvc-protection"
+    def start_controllers(self, *, new_statefulset: bool) -> None:
+        """With `new_statefulset`, that controller has the API server's version instead of the controller manager's."""
+        controllers = "--controllers=job,garbagecollector,serviceaccount,pvc-protection"
+        if new_statefulset:
+            self.spawn(os.environ["VARVE_KUBERNETES_STATEFULSET"])
+        else:
+            controllers += ",statefulset"
         config = f"--kubeconfig={os.environ['KUBECONFIG']}"
         self.spawn("kube-controller-manager", controllers, config, "--leader-elect=false", "--secure-port=0")
 
@@ -82,8 +87,10 @@ class ControlPlane:
         with (self.work / f"{Path(program).name}.log").open("w") as log:
             self.processes.append(subprocess.Popen([program, *arguments], stdout=log, stderr=log))
 
-    def close(self) -> None:
-        for process in self.processes:
+    def close(self, keep: int = 0) -> None:
+        """Stops all but the first `keep` processes."""
+        while len(self.processes) > keep:
+            process = self.processes.pop()
             process.kill()
             process.wait()
 

@@ -4,6 +4,7 @@ Each pod runs its command as its user, in a chroot and a network namespace with 
 writable. Names resolve through a shared /etc/hosts. A container that exits is not restarted, so a crash fails the test.
 """
 
+import functools
 import itertools
 import os
 import re
@@ -21,6 +22,7 @@ SUBNET = "192.0.2"
 ADDRESSES = itertools.count(2)
 
 
+@functools.cache
 def create_bridge() -> None:
     run("mount", "-t", "tmpfs", "tmpfs", "/run")
     run("ip", "link", "add", "name", "pods", "address", "02:00:00:00:00:01", "up", "type", "bridge")
@@ -34,7 +36,7 @@ class Pod:
         self.security = self.spec["securityContext"]
         self.projected: dict[str, dict[str, str]] = {}
         self.status: object = None
-        self.ready = False
+        self.started = self.ready = False
         volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
         self.mounts = {mount["mountPath"][1:]: volumes[mount["name"]] for mount in self.container["volumeMounts"]}
         number = next(ADDRESSES)
@@ -122,10 +124,16 @@ class Pod:
         try:
             for probe in (value["httpGet"] for key, value in self.container.items() if key.endswith("Probe")):
                 self.http_get(probe["port"], probe["path"])
-            self.ready = self.process.poll() is None
+            healthy = True
         except OSError:
-            self.ready = False
-        status = {"phase": phase, "conditions": [{"type": "Ready", "status": str(self.ready)}]}
+            healthy = False
+        self.started = (self.started or healthy) and self.process.poll() is None
+        self.ready = self.started and healthy and (self.ready or not self.node.delays_readiness)
+        status = {
+            "phase": phase,
+            "conditions": [{"type": "Ready", "status": str(self.ready)}],
+            "containerStatuses": [{"name": self.container["name"], "started": self.started}],
+        }
         if status != self.status:
             path = f"/api/v1/namespaces/{self.node.namespace}/pods/{self.metadata['name']}/status"
             self.node.api.request("PATCH", path, {"metadata": {"uid": self.metadata["uid"]}, "status": status})
@@ -144,6 +152,8 @@ class Node(threading.Thread):
         self.hosts = api.work / f"{namespace}.hosts"
         self.hosts.touch()
         self.pods: dict[str, Pod] = {}
+        # Replaces the readiness probe's initial delay: while this is set, no pod becomes ready.
+        self.delays_readiness = False
         self.stopping = threading.Event()
         self.start()
 

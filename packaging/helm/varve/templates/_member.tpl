@@ -137,22 +137,43 @@ spec:
 {{- end }}
 
 {{/*
-Takes the root context and the checksum of the new pod template. The StatefulSet controller replaces pods from the highest
-ordinal down. It ignores the disruption budget, and pods with a lower ordinal that are not ready.
+Takes the root context and a pod name. Returns "true" if the pod may be a voter, or nothing. A member passes its startup probe
+long before it is ready, and exits when it is removed.
+*/}}
+{{- define "varve.isUp" -}}
+{{- $isUp := include "varve.isReady" . }}
+{{- range lookup "v1" "Pod" (first .).Release.Namespace (last .) | dig "status" "containerStatuses" list }}
+{{- $isUp = or $isUp (and (eq .name "varve") .started) }}
+{{- end }}
+{{- if $isUp }}true{{ end }}
+{{- end }}
+
+{{/*
+Takes the root context and the checksum of the new pod template. The StatefulSet controller ignores the disruption budget.
+Before Kubernetes 1.37, it replaces pods from the highest ordinal down, even if one with a lower ordinal is not ready.
+Since 1.37 (MaxUnavailableStatefulSet), it first deletes all pods that are not ready, and those may be voters.
+Unless no member is up, only the last pod may therefore be unready.
 */}}
 {{- define "varve.checkRollingUpdate" -}}
 {{- $ := first . }}
 {{- $name := include "varve.name" $ }}
+{{- $procedure := "Follow \"Upgrades\" in docs/guide/src/helm.md." }}
 {{- $installed := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name }}
 {{- if and $installed (ne (last .) (dig "metadata" "annotations" "varve/pods-checksum" "" $installed)) }}
-{{- $down := "" }}
-{{- range until (include "varve.size" $ | int) }}
+{{- $unready := list }}
+{{- $anyIsUp := false }}
+{{- /* Pods that this upgrade adds start with the new template. */}}
+{{- range until (include "varve.size" $ | min $installed.spec.replicas | int) }}
 {{- $member := printf "%s-%d" $name . }}
+{{- $anyIsUp = or $anyIsUp (include "varve.isUp" (list $ $member)) }}
 {{- if not (include "varve.isReady" (list $ $member)) }}
-{{- $down = $member }}
-{{- else if $down }}
-{{- fail (printf "cannot update the pods while %s is not ready: that would also stop %s. Follow \"Upgrades\" in docs/guide/src/helm.md." $down $member) }}
+{{- $unready = append $unready $member }}
+{{- else if $unready }}
+{{- fail (printf "cannot update the pods while %s is not ready: that would also stop %s. %s" (last $unready) $member $procedure) }}
 {{- end }}
+{{- end }}
+{{- if and $anyIsUp (gt (len $unready) 1) }}
+{{- fail (printf "cannot update the pods while %s are not ready: that could stop several members at once. %s" (join ", " $unready) $procedure) }}
 {{- end }}
 {{- end }}
 {{- end }}

@@ -65,17 +65,10 @@
 {{- $hasQuorum := false }}
 {{- range $index := until $installed }}
 {{- $member := printf "%s-%d" (include "varve.name" $) $index }}
-{{- $isUp := include "varve.isReady" (list $ $member) }}
 {{- if lt $index $size }}
-{{- $hasQuorum = or $hasQuorum $isUp }}
-{{- else }}
-{{- /* A member passes its startup probe long before it is ready, and exits when it is removed. */}}
-{{- range lookup "v1" "Pod" $.Release.Namespace $member | dig "status" "containerStatuses" list }}
-{{- $isUp = or $isUp (and (eq .name "varve") .started) }}
-{{- end }}
-{{- if $isUp }}
+{{- $hasQuorum = or $hasQuorum (include "varve.isReady" (list $ $member)) }}
+{{- else if include "varve.isUp" (list $ $member) }}
 {{- fail (printf "cannot shrink to %d while %s is a member. %s" $size $member $resize) }}
-{{- end }}
 {{- end }}
 {{- end }}
 {{- if not $hasQuorum }}
