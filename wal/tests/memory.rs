@@ -1,5 +1,5 @@
 //! What a record claims costs no memory. A binary of its own: the peak that is measured is the process's.
-#![cfg(target_os = "linux")]
+#![cfg(unix)]
 #![expect(clippy::unwrap_used, reason = "helpers of tests")]
 use std::path::Path;
 
@@ -52,6 +52,7 @@ fn filling(claim: u64) -> Vec<u8> {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_record_that_claims_two_gib_costs_no_memory() {
     let scratch = tempfile::tempdir().unwrap();
     let fs = RealFs::shared();

@@ -1,11 +1,11 @@
 //! What reads cost when the file is not in the page cache.
-#![cfg(target_os = "linux")]
+#![cfg(unix)]
 use std::path::Path;
 
-use rustix::fs::{Advice, fadvise};
 use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_testkit::DiskReads;
+use varve_vfs::{Fs as _, OpenOptions, RealFs, drop_cached_pages};
 
 use crate::common::{KEY, real, revision, revisions};
 
@@ -14,13 +14,7 @@ const PAGES: u64 = ROWS / 4;
 
 /// Evicts the file, opens it and runs `work`. Returns the major faults and the bytes read.
 fn cold(path: &Path, read_only: bool, work: impl FnOnce(&BtreeEngine)) -> (u64, u64) {
-    fadvise(
-        std::fs::File::open(path).unwrap(),
-        0,
-        None,
-        Advice::DontNeed,
-    )
-    .unwrap();
+    drop_cached_pages(&*RealFs.open(path, OpenOptions::read_only()).unwrap());
     let options = BtreeOptions {
         read_only,
         sidecars: false,
@@ -44,6 +38,7 @@ fn create(batch: &Batch) -> (tempfile::TempDir, std::path::PathBuf) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_first_get_loads_few_checksums() {
     let dir = tempfile::tempdir().unwrap();
     let open = || {
@@ -70,7 +65,7 @@ fn a_first_get_loads_few_checksums() {
 }
 
 #[test]
-#[ignore = "needs a target directory on a disk"]
+#[ignore = "needs Linux, a target directory on a disk"]
 fn gets_read_little_and_scans_read_ahead() {
     let (_dir, path) = create(&revisions(0, ROWS, 800));
     let (_, bytes) = cold(&path, true, |db| {
@@ -122,7 +117,7 @@ fn gets_read_little_and_scans_read_ahead() {
 }
 
 #[test]
-#[ignore = "needs a target directory on a disk"]
+#[ignore = "needs Linux, a target directory on a disk"]
 fn a_get_reads_only_its_own_pages_of_a_shared_node() {
     for len in [2048, 4096, 8192] {
         let (_dir, path) = create(&revisions(0, 2000, len));
@@ -140,7 +135,7 @@ fn a_get_reads_only_its_own_pages_of_a_shared_node() {
 }
 
 #[test]
-#[ignore = "needs a target directory on a disk"]
+#[ignore = "needs Linux, a target directory on a disk"]
 fn a_large_value_is_read_at_once() {
     let (_dir, path) = create(&revisions(0, 8, 1 << 20));
     let (faults, _) = cold(&path, true, |db| {
@@ -151,7 +146,7 @@ fn a_large_value_is_read_at_once() {
 }
 
 #[test]
-#[ignore = "needs a target directory on a disk"]
+#[ignore = "needs Linux, a target directory on a disk"]
 fn a_scan_requests_whole_leaves_ahead() {
     const LEN: usize = 40_000;
     let (_dir, path) = create(&revisions(0, 100, LEN));

@@ -80,6 +80,7 @@ fn assert_reads_are_cheap(dir: &Path) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_get_reads_few_pages_and_bulk_reads_take_few_faults() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (db, mut numbers) = (open(&real(), dir.path(), options()), Numbers(1));
@@ -103,6 +104,7 @@ fn a_get_reads_few_pages_and_bulk_reads_take_few_faults() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_get_reads_one_cell_of_a_thinned_transaction() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     let (db, mut numbers) = (open(&real(), dir.path(), options()), Numbers(1));

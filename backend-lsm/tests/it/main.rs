@@ -6,7 +6,7 @@
 mod any_bytes;
 mod checkpoint;
 mod cleanup;
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 mod cold;
 mod common;
 mod conformance;

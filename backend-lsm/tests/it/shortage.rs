@@ -244,8 +244,9 @@ fn a_crash_while_reclaiming_on_a_full_disk_loses_nothing() {
 }
 
 /// Reading a hole through a map allocates a page on tmpfs, which raises SIGBUS if there is none.
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn opening_allocates_no_space_on_tmpfs() {
     use std::os::unix::fs::MetadataExt as _;
 

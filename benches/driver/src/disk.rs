@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::os::unix::fs::FileExt as _;
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 
 use crate::cluster::{WorkDir, retry};
 use crate::programs::{Piped, Program};
@@ -21,15 +21,26 @@ pub(crate) const CLOUD: Model = [
 /// An A1 SD card: 1,500 reads or 500 writes a second, at 40 or 10 MB/s.
 pub(crate) const CARD: Model = [[1.0 / 1500.0, 2e-3, 2e-3], [25e-9, 100e-9, 0.0], [0.0; 3]];
 
-/// Builds the device's program, and makes this thread's later mounts disappear with the driver.
+#[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "the standard library cannot create a namespace")]
-pub(crate) fn prepare(dir: &WorkDir) -> Result<Program> {
+fn enter_mount_namespace() -> Result<()> {
     // SAFETY: The call accesses no memory, and this flag leaves the file descriptors shared.
     let status = unsafe { libc::unshare(libc::CLONE_NEWNS) };
-    ensure!(
+    anyhow::ensure!(
         status == 0,
         "failed to create a mount namespace; run this as root"
     );
+    Ok(())
+}
+
+#[cfg(not(target_os = "linux"))]
+fn enter_mount_namespace() -> Result<()> {
+    anyhow::bail!("failed to create a mount namespace: this benchmark needs Linux")
+}
+
+/// Builds the device's program, and makes this thread's later mounts disappear with the driver.
+pub(crate) fn prepare(dir: &WorkDir) -> Result<Program> {
+    enter_mount_namespace()?;
     Program::new("mount").with("--make-rprivate /").output()?;
     let fuse = Program::new("pkg-config")
         .with("fuse3 --cflags --libs")

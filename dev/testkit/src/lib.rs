@@ -6,11 +6,12 @@
 //!
 //! The functions that locate a prerequisite panic if it is missing, so a test cannot pass without doing its work. Mark
 //! a test that needs anything outside this repository with `#[ignore = "needs ..."]`.
+//!
+//! Everything compiles on any Unix system, but [`loopback_address`] and [`DiskReads`] work only on Linux.
 #![forbid(unsafe_code)]
 
-#[cfg(target_os = "linux")]
 mod address;
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 mod disk_reads;
 mod http;
 mod isolate;
@@ -19,16 +20,16 @@ mod mutate;
 mod permit;
 #[cfg(unix)]
 mod process;
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 mod sample;
 mod wait;
 
+use std::env::consts::EXE_SUFFIX;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-#[cfg(target_os = "linux")]
 pub use address::{CLIENT_PORT, PEER_PORT, loopback_address, try_loopback_address};
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 pub use disk_reads::DiskReads;
 pub use http::{HttpRequest, HttpResponse};
 pub use isolate::in_separate_process;
@@ -37,7 +38,7 @@ pub use mutate::mutations;
 pub use permit::ClusterPermit;
 #[cfg(unix)]
 pub use process::{Process, Signal};
-#[cfg(target_os = "linux")]
+#[cfg(unix)]
 pub use sample::EtcdSample;
 pub use wait::{TIMEOUT, try_wait_for, wait_for};
 
@@ -71,12 +72,12 @@ pub fn golden_dir() -> PathBuf {
 ///
 /// `cargo test --workspace` rebuilds every binary first. `cargo test -p` does not rebuild those of other crates.
 pub fn program(name: &str) -> PathBuf {
-    build_if_missing(profile_dir().join(name), "--bin", name)
+    build_if_missing(&profile_dir(), "--bin", name)
 }
 
 /// Returns the path of an example from this workspace, building it if it is missing.
 pub fn example(name: &str) -> PathBuf {
-    build_if_missing(profile_dir().join("examples").join(name), "--example", name)
+    build_if_missing(&profile_dir().join("examples"), "--example", name)
 }
 
 /// Test executables are in `<target>/<profile>/deps`.
@@ -87,7 +88,8 @@ fn profile_dir() -> PathBuf {
         .to_owned()
 }
 
-fn build_if_missing(path: PathBuf, kind: &str, name: &str) -> PathBuf {
+fn build_if_missing(output_dir: &Path, kind: &str, name: &str) -> PathBuf {
+    let path = output_dir.join(format!("{name}{EXE_SUFFIX}"));
     if path.is_file() {
         return path;
     }

@@ -169,6 +169,9 @@ fn failed_to(verb: &str, path: &Path, error: &io::Error) -> io::Error {
 mod tests {
     use std::os::unix::process::ExitStatusExt as _;
 
+    use rustix::io::Errno;
+    use rustix::process::test_kill_process;
+
     use super::*;
     use crate::wait::TIMEOUT;
 
@@ -205,9 +208,9 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let process = shell("exec sleep 600", dir.path());
         process.signal(Signal::STOP).unwrap();
-        let entry = PathBuf::from(format!("/proc/{}", process.id()));
-        assert!(entry.exists());
+        let pid = Pid::from_child(&process.child);
+        assert_eq!(test_kill_process(pid), Ok(()));
         drop(process);
-        assert!(!entry.exists());
+        assert_eq!(test_kill_process(pid), Err(Errno::SRCH));
     }
 }

@@ -1,5 +1,5 @@
 //! What a store reads from the disk, on both engines.
-#![cfg(target_os = "linux")]
+#![cfg(unix)]
 use std::path::Path;
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ fn disk_bytes<T>(work: impl FnOnce() -> T) -> (T, u64) {
 }
 
 #[test]
-#[ignore = "needs a target directory on a disk"]
+#[ignore = "needs Linux, a target directory on a disk"]
 fn a_cold_store_reads_only_what_it_needs_and_only_where_it_may_block() {
     for is_lsm in [false, true] {
         let dir = crashed(is_lsm);

@@ -6,7 +6,7 @@ mod descriptors;
 mod from_db;
 
 use std::collections::BTreeSet;
-use std::net::{TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::process::Command;
 use std::time::Duration;
 
@@ -18,9 +18,17 @@ use crate::harness::{PEER_PORT, own_address, scratch};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
-/// Uses a private loopback address, so that no other test takes the ports between a shutdown and a restart.
+/// On Linux, a private loopback address, so that no other test takes the ports between a shutdown and a restart.
+fn host() -> Ipv4Addr {
+    if cfg!(target_os = "linux") {
+        own_address()
+    } else {
+        Ipv4Addr::LOCALHOST
+    }
+}
+
 fn builder() -> ServerBuilder {
-    let url = format!("http://{}:0", own_address());
+    let url = format!("http://{}:0", host());
     Server::builder()
         .temporary()
         .client_url(&url)
@@ -199,7 +207,7 @@ fn a_member_without_a_quorum_is_not_ready_and_shuts_down() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn generated_certificates_work_with_port_zero() {
-    let url = format!("https://{}:0", own_address());
+    let url = format!("https://{}:0", host());
     let secure = builder()
         .client_url(&url)
         .peer_url(&url)

@@ -151,7 +151,6 @@ fn a_snapshot_of_the_lsm_engine_is_etcds_file() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn a_restarted_member_loads_its_database_into_the_page_cache() {
     require_varve();
     for engine in ["btree", "lsm"] {

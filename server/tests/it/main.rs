@@ -8,6 +8,11 @@
     reason = "tests and their helpers"
 )]
 
+// Almost every test starts members on separate loopback addresses.
+#[cfg(not(target_os = "linux"))]
+#[macro_use]
+extern crate varve_needs_linux;
+
 mod across_tools;
 mod admission;
 mod agreement;

@@ -270,6 +270,7 @@ fn enable_v2_in_a_file_or_variable_follows_the_data_directory() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_member_serves_with_unused_broken_settings_and_no_limits() {
     let dir = scratch();
     let mut member = Member::new(dir.path());

@@ -120,6 +120,7 @@ fn every_request_reaches_the_server_and_is_reported() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn every_request_reaches_varve_and_is_reported() {
     check_benchmarks(&Etcd::varve());
 }

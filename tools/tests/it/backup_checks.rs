@@ -349,7 +349,15 @@ fn unchecked_backups_in_a_directory_are_reported() {
     fs::write(dir.join("copies/beside.snap"), "").unwrap();
     let err = run(dir, CHECKS[2], "copies").err;
     assert!(err.contains("copies/beside.snap was not checked"), "{err}");
+}
 
+/// APFS rejects such a name.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_backup_whose_name_is_not_utf8_is_reported() {
+    let scratch = member(Kind::Btree);
+    let dir = scratch.path();
+    fs::copy(dir.join("backup"), dir.join("monday.snap")).unwrap();
     let name = <std::ffi::OsStr as std::os::unix::ffi::OsStrExt>::from_bytes(b"\xff.snap");
     fs::write(dir.join(name), "").unwrap();
     let Run { out, err, .. } = run(dir, CHECKS[2], ".");

@@ -16,6 +16,7 @@ fn bench(args: &[&str]) -> Output {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_server_that_is_not_there_is_a_message_and_exit_code_1() {
     let endpoint = format!("{}:{CLIENT_PORT}", loopback_address());
     let output = bench(&["put", "--total", "1", "--endpoints", &endpoint]);
@@ -29,6 +30,7 @@ fn a_server_that_is_not_there_is_a_message_and_exit_code_1() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn contradicting_flags_are_refused_before_anything_is_sent() {
     for (args, word) in [
         (&["txn-put", "--txn-ops", "3"][..], "--key-space-size"),

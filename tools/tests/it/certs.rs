@@ -340,6 +340,7 @@ fn name_constraints_are_respected() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn the_expiry_metric_follows_the_files() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let (_member, ip) = pki.serve(&program("varve"));
@@ -401,6 +402,7 @@ fn secure(server: &Path, interrupted_setup: &[&str]) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn certificates_and_a_password_file_secure_varve() {
     secure(&program("varve"), &[]);
     secure(&program("varve"), &["user add root:old", "role add root"]);

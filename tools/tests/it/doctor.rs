@@ -44,6 +44,7 @@ fn two_cluster_ids_are_reported_with_and_without_passwords() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn clones_with_equal_ids_are_two_clusters() {
     let url = format!("http://{}:{PEER_PORT}", loopback_address());
     let clone = || start(builder().flag("initial-advertise-peer-urls", &url));
@@ -133,6 +134,7 @@ fn a_standbys_operator_is_sent_to_the_promotion() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn unreachable_client_urls_are_not_a_lost_quorum() {
     let member = |name| {
         let closed = format!("http://{}:{CLIENT_PORT}", loopback_address());
@@ -174,6 +176,7 @@ fn unreachable_client_urls_are_not_a_lost_quorum() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_dial_that_times_out_keeps_its_cause() {
     let silent = TcpListener::bind((loopback_address(), 0)).unwrap();
     let advertised = format!("http://{}", silent.local_addr().unwrap());
@@ -187,6 +190,7 @@ fn a_dial_that_times_out_keeps_its_cause() {
 
 /// As with slow DNS, only the metrics arrive, and they show a leader.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_failed_connection_is_not_blamed_on_the_quorum() {
     let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
     let ctl = Ctl::at(&listener.local_addr().unwrap().to_string());
@@ -208,6 +212,7 @@ fn a_failed_connection_is_not_blamed_on_the_quorum() {
 
 /// As behind a load balancer, the URL of `b` reaches `a` whether or not `b` is running.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     let shared = format!("http://{}:{CLIENT_PORT}", loopback_address());
     let first = builder().name("a").client_url(shared.clone());
@@ -264,6 +269,7 @@ fn reported(endpoints: &[&str], flags: &[&str]) -> (Vec<String>, Value) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn reports_reach_every_member_behind_a_load_balancer() {
     let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
@@ -281,6 +287,7 @@ fn reports_reach_every_member_behind_a_load_balancer() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_members_grpc_and_http_urls_count_once() {
     let grpc = format!("http://{}:{CLIENT_PORT}", loopback_address());
     let http = format!("http://{}:{CLIENT_PORT}", loopback_address());
@@ -292,6 +299,7 @@ fn a_members_grpc_and_http_urls_count_once() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn reports_do_not_merge_two_clusters() {
     let url = || format!("http://{}:{CLIENT_PORT}", loopback_address());
     let [a, b, a_http, b_http] = [url(), url(), url(), url()];
@@ -326,6 +334,7 @@ fn assert_top_rejects(first: &str, second: &str) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_endpoint_that_names_no_cluster_is_a_warning() {
     let server = start(builder());
     let closed = format!("{}:{CLIENT_PORT}", loopback_address());
@@ -338,6 +347,7 @@ fn an_endpoint_that_names_no_cluster_is_a_warning() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn grpc_proxies_are_distinct_and_belong_to_their_cluster() {
     let servers = ["a", "b"].map(|name| start(builder().name(name)));
     let [a, b] = servers.each_ref().map(endpoint);
@@ -415,6 +425,7 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
 
 /// The relay renames the response headers that Varve 0.2 lacks.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_member_of_varve_0_2_is_identified_over_grpc() {
     let servers = ["a", "b"].map(|name| start(builder().name(name)));
     let listener = TcpListener::bind((loopback_address(), 0)).unwrap();

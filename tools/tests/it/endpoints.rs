@@ -11,6 +11,7 @@ use crate::diagnosis::{Ctl, builder, endpoint, start};
 const TLS_HANDSHAKE: u8 = 0x16;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn an_endpoint_without_a_scheme_uses_tls_after_one_that_requires_it() {
     let listen = || TcpListener::bind((loopback_address(), 0)).unwrap();
     let (silent, dir) = (listen(), tempfile::tempdir().unwrap());
@@ -42,6 +43,7 @@ fn an_endpoint_without_a_scheme_uses_tls_after_one_that_requires_it() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_socket_stays_in_plaintext_after_an_endpoint_that_requires_tls() {
     let silent = TcpListener::bind((loopback_address(), 0)).unwrap();
     let secure = format!("https://{}", silent.local_addr().unwrap());

@@ -279,8 +279,8 @@ fn a_zeroed_record_is_not_taken_for_the_end() {
     }
 }
 
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn memory_does_not_grow_with_the_wal() {
     use std::io::{BufRead as _, BufReader};
     use std::process::Stdio;

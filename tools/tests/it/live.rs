@@ -33,6 +33,7 @@ fn an_etcd_under_writes_is_looked_at_and_does_not_notice() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn dump_tools_read_a_varve_member_under_load() {
     inspect_under_load(&Etcd::varve());
 }

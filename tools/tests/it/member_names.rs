@@ -61,6 +61,7 @@ fn a_unique_name_selects_a_member_and_any_other_changes_nothing() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_member_that_has_not_started_is_listed_after_an_unknown_hexadecimal_name() {
     let server = start(builder());
     let ctl = Ctl::at(&endpoint(&server));

@@ -77,6 +77,7 @@ fn restore_and_serve(utl: &Path, server: &Path) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn varve_serves_a_salvaged_snapshot() {
     let utl = Path::new(env!("CARGO_BIN_EXE_varveutl"));
     restore_and_serve(utl, &varve_testkit::program("varve"));

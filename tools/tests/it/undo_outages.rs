@@ -14,6 +14,7 @@ use crate::undo::{Operator, eventually};
 const HTTP_PORT: u16 = CLIENT_PORT + 10;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_time_at_which_a_member_was_frozen_is_resolved_by_the_others() {
     let (_permit, dir) = (ClusterPermit::acquire(), tempfile::tempdir().unwrap());
     let ips = [(); 3].map(|()| loopback_address());

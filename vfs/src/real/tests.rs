@@ -230,7 +230,7 @@ fn a_durable_write_replaces_the_file_and_leaves_no_temporary() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_directory_without_fsync_syncs_only_on_a_read_only_mount() {
     let mounts = fs::read_to_string("/proc/self/mounts").unwrap();
     let proc = mounts.lines().rfind(|line| line.contains(" /proc proc "));

@@ -28,8 +28,8 @@ fn a_reserve_is_written_only_where_preallocation_does_nothing() {
 }
 
 /// procfs has no syncs, memory maps or size.
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn errors_name_the_missing_feature() {
     use varve_vfs::{Map, RealFs, available_bytes};
 

@@ -44,7 +44,7 @@ impl Raw {
 
     fn append(&mut self, bytes: &[u8]) {
         self.file.write_all_at(bytes, self.offset).unwrap();
-        rustix::fs::fdatasync(&self.file).unwrap();
+        self.file.sync_data().unwrap();
         self.offset += bytes.len() as u64;
     }
 }

@@ -6,7 +6,6 @@
 //! the cost without zero-filling.
 
 use std::fs::File;
-use std::os::unix::fs::MetadataExt as _;
 use std::thread::{scope, sleep};
 use std::time::{Duration, Instant};
 
@@ -59,7 +58,7 @@ fn device_bytes(cluster: &Cluster) -> Result<f64> {
     let data = std::fs::canonicalize(&member.data)?;
     let data = format!("/proc/{}/root{}", member.pid(), data.display());
     Program::new("sync").args(["-f", &data]).output()?;
-    let device = std::fs::metadata(data)?.dev();
+    let device = rustix::fs::stat(data)?.st_dev;
     let stat = format!("/sys/dev/block/{}:{}/stat", major(device), minor(device));
     let stat = std::fs::read_to_string(stat)?;
     let sectors = stat.split_whitespace().nth(6).context("no sector count")?;

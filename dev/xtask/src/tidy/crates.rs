@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 36] = [
+const EDGES: [(&str, Option<&[&str]>); 37] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -143,6 +143,7 @@ const EDGES: [(&str, Option<&[&str]>); 36] = [
     ("drill", Some(&["testkit"])),
     ("powercut", Some(&["mvcc", "wal"])),
     ("sim", None),
+    ("needs-linux", Some(&[])),
     ("testkit", Some(&[])),
     ("xtask", None),
 ];

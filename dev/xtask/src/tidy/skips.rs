@@ -55,7 +55,9 @@ pub(super) fn check(file: &str, text: &str) -> Vec<Breach> {
             statement = code;
         }
 
-        if code.starts_with("#[ignore") && !code.starts_with("#[ignore = \"needs ") {
+        let ignores = code.starts_with("#[ignore")
+            || (code.starts_with("#[cfg_attr(") && code.contains(", ignore"));
+        if ignores && !code.contains("ignore = \"needs ") {
             breach("ignore a test only for a prerequisite: #[ignore = \"needs ...\"]");
         }
         if test.is_some() && is_guard(statement) && returns_success(code) {
@@ -127,6 +129,9 @@ mod tests {
         assert_eq!(breaches("#[ignore]", "run();"), 1);
         assert_eq!(breaches("#[ignore = \"slow\"]", "run();"), 1);
         assert_eq!(breaches("#[ignore = \"needs etcd\"]", "run();"), 0);
+        assert_eq!(breaches("#[cfg_attr(unix, ignore)]", "run();"), 1);
+        let conditional = "#[cfg_attr(windows, ignore = \"needs Unix\")]";
+        assert_eq!(breaches(conditional, "run();"), 0);
     }
 
     #[test]

@@ -194,7 +194,8 @@ fn an_unusable_mode_is_rejected_before_anything_is_created() {
 }
 
 #[test]
-#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+#[cfg(target_pointer_width = "64")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn files_are_mapped_only_if_that_is_enabled() {
     for (engine, is_mapped) in ENGINES.into_iter().flat_map(|e| [(e, true), (e, false)]) {
         let dir = tempfile::tempdir().unwrap();

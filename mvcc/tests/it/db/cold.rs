@@ -1,5 +1,5 @@
 //! What a get reads when no file is in the page cache.
-#![cfg(all(target_os = "linux", feature = "btree", feature = "lsm"))]
+#![cfg(all(unix, feature = "btree", feature = "lsm"))]
 use varve_mvcc::{Db, EngineKind};
 use varve_testkit::DiskReads;
 use varve_vfs::{Fs as _, OpenOptions, RealFs};
@@ -8,7 +8,7 @@ const KEYS: u32 = 200_000;
 
 /// The values are in the index, so a get reads nothing else.
 #[test]
-#[ignore = "needs a target directory on a disk"]
+#[ignore = "needs Linux, a target directory on a disk"]
 fn cold_gets_read_only_their_own_index_nodes() {
     for engine in [EngineKind::Btree, EngineKind::Lsm] {
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();

@@ -121,6 +121,12 @@ fn what_is_recorded_and_sampled_is_rendered_under_etcds_names() {
             "{series}\n{t}"
         );
     }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn the_process_reports_its_memory_and_its_descriptor_limit() {
+    let t = text(&metrics(&[]), &Sample::default());
     assert_ne!(
         value(&t, "process_resident_memory_bytes").as_deref(),
         Some("0")

@@ -114,6 +114,7 @@ fn txn(op: Op) -> TxnRequest {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn cve_2026_33413_cluster_lease_and_maintenance_calls_require_a_user() {
     let fixture = Fixture::start().await;
     for (path, body) in [
@@ -146,6 +147,7 @@ async fn cve_2026_33413_cluster_lease_and_maintenance_calls_require_a_user() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn cve_2026_33343_nested_transactions_are_authorized() {
     let mut fixture = Fixture::start().await;
     fixture.assert_txn(Op::RequestPut(put("w")), Code::Ok).await;
@@ -172,6 +174,7 @@ async fn cve_2026_33343_nested_transactions_are_authorized() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn prev_kv_and_lease_attachment_in_a_transaction_are_authorized() {
     let mut fixture = Fixture::start().await;
     for request in [
@@ -191,6 +194,7 @@ async fn prev_kv_and_lease_attachment_in_a_transaction_are_authorized() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn ghsa_xg4h_6gfc_h4m8_one_readable_key_does_not_allow_an_open_ended_watch() {
     let mut fixture = Fixture::start().await;
     for (end, is_denied) in [("", false), ("\0", true), ("z", true)] {
@@ -220,6 +224,7 @@ async fn ghsa_xg4h_6gfc_h4m8_one_readable_key_does_not_allow_an_open_ended_watch
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn nested_transactions_count_against_the_quota() {
     let mut fixture = Fixture::start().await;
     fixture.user.kv.put(put("w")).await.unwrap();
@@ -236,6 +241,7 @@ async fn nested_transactions_count_against_the_quota() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn peer_lease_requests_are_bounded() {
     let fixture = Fixture::start().await;
     for line in ["POST /leases", "POST /leases/internal"] {
@@ -251,6 +257,7 @@ async fn peer_lease_requests_are_bounded() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn the_snapshot_envelope_is_bounded() {
     // Earlier releases send their whole v2 store in it.
     let mut fixture = Fixture::start_with(&["--compat-version=3.6"]).await;

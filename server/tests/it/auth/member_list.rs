@@ -8,6 +8,7 @@ use crate::certificates::Authority;
 use crate::harness::{CLIENT_PORT, Member, scratch};
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn members_are_sorted_by_id() {
     let dir = scratch();
     let mut member = Member::new(dir.path());
@@ -34,6 +35,7 @@ async fn members_are_sorted_by_id() {
 }
 
 #[tokio::test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_certificate_without_a_name_can_list_members_and_nothing_else() {
     let dir = scratch();
     let mut member = Member::new(dir.path());

@@ -6,7 +6,6 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::thread::{CpuSet, sched_setaffinity};
 use tonic::transport::Endpoint;
 use varve_proto::etcdserverpb::kv_client::KvClient;
 use varve_proto::etcdserverpb::{PutRequest, RangeRequest};
@@ -21,6 +20,18 @@ pub(crate) struct Writers {
     pub(crate) rate: Option<u32>,
     /// The one processor core they may use.
     pub(crate) core: Option<usize>,
+}
+
+#[cfg(target_os = "linux")]
+fn pin_thread(core: usize) {
+    let mut set = rustix::thread::CpuSet::new();
+    set.set(core);
+    rustix::thread::sched_setaffinity(None, &set).unwrap();
+}
+
+#[cfg(not(target_os = "linux"))]
+fn pin_thread(core: usize) {
+    panic!("pinning a thread to core {core} needs Linux");
 }
 
 /// Writers under way at one member, which must serve all the time.
@@ -39,9 +50,7 @@ impl Load {
         let (stopped, took) = (Arc::clone(&stop), Arc::clone(&took_us));
         let thread = std::thread::spawn(move || {
             if let Some(core) = writers.core {
-                let mut set = CpuSet::new();
-                set.set(core);
-                sched_setaffinity(None, &set).unwrap();
+                pin_thread(core);
             }
             runtime().block_on(write(url, writers, &stopped, &took));
         });

@@ -38,7 +38,6 @@ fn a_gateway_passes_clients_on_and_leaves_out_who_is_gone() {
 }
 
 #[test]
-#[cfg(target_os = "linux")]
 fn proxies_raise_their_file_descriptor_limit() {
     let dir = scratch();
     for (command, ready) in [

@@ -83,6 +83,7 @@ async fn history_keyspaces_and_remaining_ttls_are_kept_between_engines() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 async fn a_start_that_could_lose_data_is_rejected() {
     let dir = scratch();
     let (db, data) = (dir.path().join("db"), dir.path().join("data"));

@@ -37,6 +37,7 @@ fn usages_add_up_and_an_unknown_part_leaves_the_sum_unknown() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn several_processes_are_measured_each() {
     let own = std::process::id();
     let parent = std::os::unix::process::parent_id();

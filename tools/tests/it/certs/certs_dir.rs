@@ -102,6 +102,7 @@ fn cluster(pki: &Pki) -> ([Process; 3], [Ipv4Addr; 3], String) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn five_flags_start_a_secure_cluster_that_grows_without_restarts() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let (_members, [a, ..], _) = cluster(&pki);
@@ -161,6 +162,7 @@ fn after<'a>(notes: &'a str, lead: &str) -> &'a str {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_restore_takes_the_servers_flags_and_the_others_join() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let (a, b) = (pki.member("a"), pki.member("b"));
@@ -272,6 +274,7 @@ fn a_secrets_file_name_is_no_member_name() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn each_certificate_is_only_its_own_user() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let ip = pki.member("a");
@@ -460,6 +463,7 @@ fn unusable_settings_name_their_cause() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn tls_clients_never_connect_to_an_advertised_plaintext_url() {
     const REASON: &str = "only plaintext URLs";
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());

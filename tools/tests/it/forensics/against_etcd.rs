@@ -16,6 +16,7 @@ use super::{entries_of, purge};
 use crate::tool::{run_in, state_of};
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn outcomes_equal_varves_responses() {
     check_server(&program("varve"), 1);
 }
