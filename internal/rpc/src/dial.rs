@@ -141,6 +141,7 @@ mod tests {
     }
 
     #[tokio::test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
     async fn silent_and_closed_addresses_are_skipped() {
         let [(a, silent), (_b, closed), (c, open)] = [(); 3].map(|()| bound());
         let _listeners = (a.listen(0).unwrap(), c.listen(8).unwrap());

@@ -126,7 +126,7 @@ fn offline_commands_accept_global_flags_and_reject_two_databases() {
             "member\n",
         ),
         (
-            r#"cp d/member/snap/db old; "$VARVE" convert --to lsm d >&2; utl snapshot status d | wc -l"#,
+            r#"cp d/member/snap/db old; "$VARVE" convert --to lsm d >&2; utl snapshot status d | grep -c ^"#,
             "1\n",
         ),
         (

@@ -80,6 +80,7 @@ fn mapped(path: &Path) -> (File, Map) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_page_that_cannot_be_read_is_named_before_the_process_ends_by_the_signal() {
     if let Some(path) = std::env::var_os(CHILD) {
         // Others come and go: the handler finds the right one.
@@ -104,6 +105,7 @@ fn a_page_that_cannot_be_read_is_named_before_the_process_ends_by_the_signal() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_fault_in_somebody_elses_map_is_none_of_our_business() {
     if let Some(path) = std::env::var_os(CHILD) {
         let (file, _ours) = mapped(path.as_ref());
