@@ -19,7 +19,7 @@ pub(super) fn warning(cluster: &InitialCluster, environment: &Environment) -> Op
         .http(variable("HTTP_PROXY"))
         .https(variable("HTTPS_PROXY"))
         .no(variable("NO_PROXY"))
-        .build();
+        .build_lossy();
     let url = cluster.iter().flat_map(|(_, urls)| urls).find(|url| {
         Url::parse(url).is_ok_and(|url| !is_loopback(url.host()))
             && url
