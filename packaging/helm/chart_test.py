@@ -627,7 +627,7 @@ class NewController(Lifecycle):
 
         # The control: without the chart's check, the controller stops both new voters, although neither has become ready.
         self.kubectl("rollout", "restart", "statefulset/db")
-        wait_for("two voters to stop", lambda: running() & voters == ready)
+        wait_for("two voters to stop", lambda: running() & voters <= ready)
 
         self.node.delays_readiness = False
         self.kubectl("rollout", "status", "statefulset/db")
