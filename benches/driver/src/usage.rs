@@ -5,7 +5,7 @@ use std::io::Write as _;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use varve_testkit::try_wait_for;
 
 use crate::args::words;
@@ -29,6 +29,7 @@ pub(crate) fn describe_machine() -> Result<String> {
 }
 
 /// Returns the user and system time of a process, including its exited threads. `/proc` rounds this to 10 ms.
+#[cfg(target_os = "linux")]
 #[expect(unsafe_code, reason = "rustix cannot read another process's clock")]
 pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
     // The clock that clock_getcpuclockid(3) returns on Linux.
@@ -39,8 +40,13 @@ pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
     };
     // SAFETY: The call writes only to `time`, which is valid and not borrowed.
     let status = unsafe { libc::clock_gettime(clock, &raw mut time) };
-    ensure!(status == 0, "failed to read the CPU time of process {pid}");
+    anyhow::ensure!(status == 0, "failed to read the CPU time of process {pid}");
     Ok(Duration::new(time.tv_sec.try_into()?, time.tv_nsec.try_into()?).as_secs_f64())
+}
+
+#[cfg(not(target_os = "linux"))]
+pub(crate) fn cpu_seconds(pid: u32) -> Result<f64> {
+    anyhow::bail!("failed to read the CPU time of process {pid}: the benchmarks need Linux")
 }
 
 /// Returns the CPU time of a process's thread, if it has one with that name.

@@ -8,9 +8,10 @@
 //! a test that needs anything outside this repository with `#[ignore = "needs ..."]`.
 //!
 //! Everything compiles on any Unix system, but [`loopback_address`] and [`DiskReads`] work only on Linux.
-#![forbid(unsafe_code)]
 
 mod address;
+#[cfg(any(target_os = "linux", target_os = "macos"))]
+mod descriptors;
 #[cfg(unix)]
 mod disk_reads;
 mod http;

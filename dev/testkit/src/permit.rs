@@ -22,29 +22,12 @@ pub struct ClusterPermit {
 impl ClusterPermit {
     /// Blocks until a permit is free. A thread that already has one shares it, so a test can start several clusters
     /// without deadlock, provided that it creates them on one thread.
-    ///
-    /// It also raises a low limit on open files, for this process and those that it starts.
     pub fn acquire() -> Self {
-        #[cfg(unix)]
-        raise_descriptor_limit();
         HELD.with_borrow_mut(|held| {
             let slot = held.upgrade().unwrap_or_else(|| Arc::new(Slot::acquire()));
             *held = Arc::downgrade(&slot);
             Self { _slot: slot }
         })
-    }
-}
-
-/// macOS starts with a soft limit of 256. The tests are written for Linux's 1,024.
-#[cfg(unix)]
-fn raise_descriptor_limit() {
-    use rustix::process::{Resource, getrlimit, setrlimit};
-
-    let mut files = getrlimit(Resource::Nofile);
-    let wanted = files.maximum.unwrap_or(u64::MAX).min(1024);
-    if files.current.is_some_and(|current| current < wanted) {
-        files.current = Some(wanted);
-        setrlimit(Resource::Nofile, files).expect("failed to raise the limit on open files");
     }
 }
 
@@ -78,20 +61,6 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-
-    #[test]
-    #[cfg(unix)]
-    fn a_permit_raises_the_descriptor_limit_of_macos() {
-        use rustix::process::{Resource, getrlimit, setrlimit};
-
-        crate::in_separate_process(|| {
-            let mut files = getrlimit(Resource::Nofile);
-            files.current = Some(256);
-            setrlimit(Resource::Nofile, files).unwrap();
-            let _permit = ClusterPermit::acquire();
-            assert_eq!(getrlimit(Resource::Nofile).current, Some(1024));
-        });
-    }
 
     #[test]
     fn permits_are_limited_and_reentrant() {

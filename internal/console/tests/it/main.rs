@@ -9,6 +9,9 @@
     reason = "tests and their helpers"
 )]
 
+// Raises the limit on open files.
+use varve_testkit as _;
+
 mod browser;
 mod data;
 mod pages;
