@@ -10,6 +10,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio_rustls::rustls::crypto::aws_lc_rs::default_provider;
 use tokio_rustls::rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -79,7 +80,9 @@ fn identity(dir: &Path, key: &str) -> Arc<SingleCertAndKey> {
 /// Returns `true` if the member sends a request, and `false` if the handshake fails with an alert. A connection that just
 /// ends has no verdict: the member's first dial times out after a second, which a loaded machine can exceed.
 fn accepted_as_server(dir: &Path, socket: TcpStream) -> Option<bool> {
-    let config = ServerConfig::builder()
+    let config = ServerConfig::builder_with_provider(default_provider().into())
+        .with_safe_default_protocol_versions()
+        .unwrap()
         .with_no_client_auth()
         .with_cert_resolver(identity(dir, "leaf.key"));
     socket.set_read_timeout(TIMEOUT).unwrap();
@@ -100,7 +103,9 @@ fn accepted_as_client(
     roots
         .add(CertificateDer::from_pem_file(dir.join("own.crt")).unwrap())
         .unwrap();
-    let config = ClientConfig::builder_with_protocol_versions(&[version])
+    let config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[version])
+        .unwrap()
         .with_root_certificates(roots)
         .with_client_cert_resolver(identity(dir, key));
     let connection = ClientConnection::new(Arc::new(config), "localhost".try_into().unwrap());

@@ -3,6 +3,7 @@ use std::fs;
 use std::sync::Arc;
 
 use rcgen::IsCa;
+use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::{ClientConfig, HandshakeKind, RootCertStore, SupportedProtocolVersion};
@@ -57,7 +58,9 @@ fn resuming(
     let mut roots = RootCertStore::empty();
     roots.add(der(server)).unwrap();
     let key = PrivateKeyDer::from_pem_file(client.path("key")).unwrap();
-    let config = ClientConfig::builder_with_protocol_versions(&[version])
+    let config = ClientConfig::builder_with_provider(default_provider().into())
+        .with_protocol_versions(&[version])
+        .unwrap()
         .with_root_certificates(roots)
         .with_client_auth_cert(vec![der(client)], key);
     Arc::new(config.unwrap()).into()
