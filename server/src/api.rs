@@ -405,6 +405,8 @@ fn may_serve_as_learner(method: Method) -> bool {
         Method::Status
             | Method::Range
             | Method::Snapshot
+            // Unlike in etcd. A full learner would otherwise raise NOSPACE again and again.
+            | Method::Defragment
             | Method::HealthCheck
             | Method::HealthList
             | Method::HealthWatch

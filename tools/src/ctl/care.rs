@@ -6,6 +6,6 @@ pub(crate) mod load;
 mod roster;
 pub(crate) mod slow;
 pub(crate) mod space;
-mod survey;
+pub(crate) mod survey;
 pub(crate) mod top;
 pub(crate) mod watchers;

@@ -12,6 +12,9 @@ pub(super) fn diagnose(
     if alarms.is_empty() {
         return vec![Finding::good("No active alarms")];
     }
+    // A corrupt cluster rejects the compaction that NOSPACE needs.
+    let mut alarms = alarms.to_vec();
+    alarms.sort_by_key(|alarm| alarm.alarm() != AlarmType::Corrupt);
     let raised = alarms.iter().map(|alarm| Finding {
         // Disarming an alarm needs quorum.
         alarm: cluster.has_quorum.then_some(*alarm),

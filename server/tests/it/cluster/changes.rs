@@ -87,6 +87,7 @@ fn members_are_added_promoted_updated_removed_and_replaced() {
         refused.contains("rpc not supported for learner"),
         "{refused}"
     );
+    group.ctl(&[learner], &["defrag"]);
 
     // A follower forwards the promotion; a voter cannot be promoted again.
     let follower = (group.leader() + 1) % 3;

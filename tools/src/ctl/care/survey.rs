@@ -20,22 +20,22 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member as it shows itself.
 #[derive(Debug)]
-pub(super) struct Seen {
-    pub(super) member: Member,
+pub(crate) struct Seen {
+    pub(crate) member: Member,
     /// Where to send its requests. Empty if it has no usable URL.
-    pub(super) url: String,
+    pub(crate) url: String,
     /// Why its client URL failed, if `url` is one of the endpoints instead.
     pub(super) bypassed: Option<String>,
-    pub(super) status: Result<StatusResponse, String>,
+    pub(crate) status: Result<StatusResponse, String>,
     /// How long it took to read from its own store.
     pub(super) answers_in: Option<Duration>,
     /// The answer to `/metrics`.
     pub(super) reply: Result<Reply, String>,
-    pub(super) metrics: Metrics,
+    pub(crate) metrics: Metrics,
 }
 
 impl Seen {
-    pub(super) fn name(&self) -> String {
+    pub(crate) fn name(&self) -> String {
         name_of(&self.member)
     }
 
@@ -138,7 +138,7 @@ pub(super) async fn members(client: &Client) -> Result<MemberListResponse, Failu
 }
 
 /// Queries every member at its client URL, or else at an endpoint that leads to it, such as a forwarded port.
-pub(super) async fn look(
+pub(crate) async fn look(
     context: &Context,
     client: &Client,
     http: &Http,

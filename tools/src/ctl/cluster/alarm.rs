@@ -52,9 +52,17 @@ impl Alarm {
         }
         let mut failed = Vec::new();
         if compacts {
+            let is_corrupt = active
+                .alarms
+                .iter()
+                .any(|it| it.alarm() == AlarmType::Corrupt);
             (active.alarms).retain(|it| it.alarm() == AlarmType::Nospace);
             if active.alarms.is_empty() {
                 return tell("there is no NOSPACE alarm, so nothing was compacted");
+            }
+            if is_corrupt {
+                let text = "failed to compact: the CORRUPT alarm is active; resolve that first. See 'Data inconsistency' in the guide";
+                return Err(Failure::new(Exit::Error, text));
             }
             failed = reclaim(context, &client).await?;
             active.alarms.retain(|it| !failed.contains(&it.member_id));
@@ -73,7 +81,7 @@ impl Alarm {
         if failed.is_empty() {
             return Ok(());
         }
-        let text = "failed to free space on some members, so their alarms stay active; without --compact, this command disarms them regardless";
+        let text = "failed to free space on some members, so their alarms stay active";
         Err(Failure::new(Exit::Error, text))
     }
 }

@@ -1,12 +1,12 @@
 //! Frees the space of a cluster's history, for `alarm disarm --compact`.
 use varve_client::proto::etcdserverpb::{
-    CompactionRequest, DefragmentRequest, Member, MemberListRequest, StatusRequest,
+    CompactionRequest, DefragmentRequest, MemberListRequest, StatusRequest,
 };
 use varve_client::{Client, Error};
 use varve_diagnosis::units::signed_size;
-use varve_diagnosis::{Metrics, name_of, usable_urls};
 use varve_proto::rpc::RpcError;
 
+use crate::ctl::care::survey::{self, Seen};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
@@ -17,33 +17,37 @@ use crate::ctl::output::{tell, text};
 /// Returns the IDs of the members on which that failed, or which are still over their quota.
 pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u64>, Failure> {
     let request = MemberListRequest { linearizable: true };
-    let mut members = checked(client, client.member_list(request).await)?.members;
-    members.sort_by_key(|member| member.is_learner);
+    let list = checked(client, client.member_list(request).await)?;
     // After that linearizable read, the status includes the operator's latest deletions.
     let status = checked(client, client.status(StatusRequest {}).await)?;
     let revision = status.header.unwrap_or_default().revision;
+    // From here, an advertised URL may lead nowhere, or to another cluster.
+    let mut members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
+    members.sort_by_key(|seen| seen.member.is_learner);
     let mut failed = Vec::new();
     // A member without client URLs has never started.
-    for member in members.iter().filter(|it| !it.client_urls.is_empty()) {
-        let outcome = match shrink(context, member, revision).await {
-            Ok(size) => format!("compacted revision {revision}, and defragmented to {size}"),
+    for seen in members
+        .iter()
+        .filter(|it| !it.member.client_urls.is_empty())
+    {
+        let outcome = match shrink(context, seen, revision).await {
+            Ok(outcome) => outcome,
             Err(failure) => {
-                failed.push(member.id);
+                failed.push(seen.member.id);
                 failure.message.unwrap_or_default()
             }
         };
-        let line = format!("member {}: {outcome}", name_of(member));
+        let line = format!("member {}: {outcome}", seen.name());
         tell(text::line(&line))?;
     }
     Ok(failed)
 }
 
-/// Describes the size of the member's database afterwards.
-async fn shrink(context: &Context, member: &Member, revision: i64) -> Result<String, Failure> {
-    let http = Http::new(&context.global)?;
-    let urls = usable_urls(member, http.requires_tls());
-    let url = urls.map_err(|cause| Failure::new(Exit::Error, cause))?[0];
-    let mut client = context.patient_client()?.at(url)?;
+/// Describes what was done.
+async fn shrink(context: &Context, seen: &Seen, revision: i64) -> Result<String, Failure> {
+    let fail = |text: String| Failure::new(Exit::Error, text);
+    let before = seen.status.as_ref().map_err(|why| fail(why.clone()))?;
+    let mut client = context.patient_client()?.at(&seen.url)?;
     if let Some(timeout) = context.long_timeout() {
         client = client.with_timeout(timeout);
     }
@@ -54,36 +58,54 @@ async fn shrink(context: &Context, member: &Member, revision: i64) -> Result<Str
     };
     let work = async {
         // A learner rejects the request, and gets the compaction from the log.
-        if !member.is_learner {
+        if !seen.member.is_learner {
             match client.compact(request).await {
                 Err(Error::Status(status)) if status.message == RpcError::Compacted.text() => {}
                 outcome => _ = outcome?,
             }
         }
-        client.defragment(DefragmentRequest {}).await?;
-        client.status(StatusRequest {}).await
+        match client.defragment(DefragmentRequest {}).await {
+            Err(error)
+                if error
+                    .to_string()
+                    .contains(RpcError::NotSupportedForLearner.text()) =>
+            {
+                return Ok(None);
+            }
+            outcome => _ = outcome?,
+        }
+        client.status(StatusRequest {}).await.map(Some)
     };
-    let status = context.while_reachable(&client, Box::pin(work)).await?;
-    let size = signed_size(status.db_size);
-    let quota = match status.db_size_quota {
-        0 => quota_in_metrics(&http, url).await,
+    let after = context.while_reachable(&client, Box::pin(work)).await?;
+    // Releases before 3.6 do not have the quota in their status.
+    #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
+    let quota = match before.db_size_quota {
+        0 => (seen.metrics.sum("etcd_server_quota_backend_bytes")).map(|quota| quota as i64),
         quota => Some(quota),
     };
-    let Some(quota) = quota else {
-        return Ok(format!("{size}; its quota is unknown"));
-    };
-    if (1..=status.db_size).contains(&quota) {
+    let exceeds_quota = |bytes: i64| quota.is_some_and(|quota| (1..=bytes).contains(&quota));
+    let Some(after) = after else {
         let text = format!(
-            "its live data ({size}) exceeds the quota; delete keys or increase --quota-backend-bytes, and repeat this command"
+            "this learner rejects defragmentation, and keeps its {}",
+            signed_size(before.db_size)
         );
-        return Err(Failure::new(Exit::Error, text));
+        // A learner that is almost full would raise the alarm again with the next writes.
+        return if exceeds_quota(before.db_size.saturating_add(before.db_size / 4)) {
+            Err(fail(format!(
+                "{text}; stop it, run varveutl defrag on its data directory, start it, and repeat this command"
+            )))
+        } else {
+            Ok(text)
+        };
+    };
+    let size = signed_size(after.db_size);
+    if exceeds_quota(after.db_size) {
+        return Err(fail(format!(
+            "its live data ({size}) exceeds the quota; delete keys or increase --quota-backend-bytes, and repeat this command"
+        )));
     }
-    Ok(size)
-}
-
-/// Releases before 3.6 do not have the quota in their status.
-#[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
-async fn quota_in_metrics(http: &Http, url: &str) -> Option<i64> {
-    let metrics = Metrics::parse(&http.metrics(url).await.ok()?.body);
-    Some(metrics.sum("etcd_server_quota_backend_bytes")? as i64)
+    let unknown = quota.map_or("; its quota is unknown", |_| "");
+    Ok(format!(
+        "compacted revision {revision}, and defragmented to {size}{unknown}"
+    ))
 }

@@ -161,3 +161,37 @@ fn the_alarm_stays_while_live_keys_exceed_the_quota() {
     assert!(refusal.contains("exceeds the quota"), "{refusal}");
     assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
 }
+
+fn full(flags: &[&str]) -> Group {
+    let group = cluster(1, &[&["--quota-backend-bytes=1500000"], flags].concat());
+    assert!(!(0..1000).all(|_| put_large(&group)));
+    group
+}
+
+#[test]
+fn space_is_freed_on_the_member_and_not_at_its_advertised_url() {
+    let (mut group, other) = (full(&[]), cluster(1, &[]));
+    other.ctl(&[0], &["put", "later", "x"]);
+    group.seats[0].stop();
+    let flag = format!("--advertise-client-urls={}", other.seats[0].client_url());
+    group.seats[0].flags.push(flag);
+    group.start(0, &[0], "new");
+    wait_for("the new URL", || {
+        let list = String::from_utf8(group.try_ctl(&[0], &["member", "list"]).stdout).unwrap();
+        list.contains(&other.seats[0].client_url()).then_some(())
+    });
+    let url = group.seats[0].client_url();
+    let command = Remedy::FreeSpace.for_cluster();
+    run(&group, &format!("{command} --endpoints {url}"), 0);
+    assert!(put_large(&group));
+    other.ctl(&[0], &["get", "account", "--rev=2"]);
+}
+
+#[test]
+fn corruption_comes_before_space() {
+    let group = full(&[]);
+    raise(&group, AlarmType::Corrupt);
+    let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
+    assert!(refusal.contains("resolve that first"), "{refusal}");
+    assert_eq!(group.ctl(&[0], &["alarm", "list"]).lines().count(), 2);
+}
