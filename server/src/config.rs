@@ -264,6 +264,7 @@ pub(crate) struct Origin {
     file: Option<PathBuf>,
     /// Names of the flags that override the file's keys.
     overrides: Vec<String>,
+    certs_dir: Option<PathBuf>,
 }
 
 /// Equal settings print the same, whatever their origin.
@@ -389,6 +390,7 @@ impl Config {
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
             config_file: self.origin.file.as_deref().map(advice::absolute),
             overrides: self.origin.overrides.clone(),
+            certs_dir: self.origin.certs_dir.as_deref().map(advice::absolute),
             ..advice::subject(&dir, &self.name, &self.peer_urls(), token)
         }
     }

@@ -116,6 +116,7 @@ impl Advice {
             .any(names);
         let (prose, command) = message
             .split_once("Next command: ")
+            .or_else(|| message.split_once("Only if every member has lost its data: "))
             .unwrap_or((message, ""));
         let words: Vec<_> = prose.split_whitespace().collect();
         let mut advice = Self {

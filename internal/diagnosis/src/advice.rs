@@ -116,7 +116,7 @@ advice! {
             checks its files, and prints the next step";
         SOLE_LOG => RestoreDatabase: "this member's WAL is corrupt or incomplete, and no other member can replace it. If the WAL \
             is on another volume, mount it and start again. Otherwise, keep the data directory and restore its database, which \
-            lacks the v2 keys and the last moments of v3 data";
+            lacks the v2 keys and the writes after its last commit";
     }
     "Replace a failed member" {
         REJOIN => Rejoin: "this member has lost Raft entries, so it must not vote under its current ID. The other members have \
@@ -205,9 +205,17 @@ advice! {
             --join. If the membership has changed on purpose, update --initial-cluster";
     }
     "Restore from the archive" {
-        FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. If the cluster is still running, remove \
-            this member (varvectl member remove), and start it with --join. If it has lost its quorum but has an intact member, \
-            start that one with --force-new-cluster. Otherwise, restore the archive";
+        FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. If the cluster had other members, \
+            start them, and do not restore this one. Otherwise, restore the archive";
+        OTHERS_MAY_HAVE_DATA: "If this member's volume is not mounted, mount it. The other members can have writes that the \
+            archive lacks, so start them first. Once they have a quorum, remove this member (varvectl member remove), and start \
+            it with --join. If they cannot get one but one of them is intact, start that one with --force-new-cluster";
+        ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and no other member can replace it. If \
+            the WAL is on another volume, mount it and start again. Otherwise, keep the data directory and restore the archive, \
+            which has later writes than the database";
+        ARCHIVE_MAY_BE_NEWER: "this member's WAL is corrupt or incomplete, and its archive is unreadable or has several \
+            histories. If the WAL is on another volume, mount it and start again. Otherwise, compare the archive (varveutl \
+            archive list) with the database (etcd-dump-db info), and restore the one with the later revision";
         FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point";
         ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away, and restart \
             or restore the archive. For a mount point, restore into other directories and move the result here";

@@ -53,6 +53,8 @@ pub enum Remedy {
 /// Clients may have seen revisions that a restore loses. The bump keeps those from being reused.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
 
+const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// The member that a command applies to.
 #[derive(Clone, Debug, Default)]
 pub struct Subject {
@@ -72,6 +74,9 @@ pub struct Subject {
     pub config_file: Option<PathBuf>,
     /// The names of the flags on its command line that override that file.
     pub overrides: Vec<String>,
+    pub certs_dir: Option<PathBuf>,
+    /// Its `--initial-cluster-token`, which its files do not have.
+    pub token: Option<String>,
     pub id: u64,
     pub client_url: String,
     /// The number of users in its cluster.
@@ -101,7 +106,15 @@ impl Remedy {
             server += " --config-file ";
             server += &shell::path(file);
         }
-        let new = format!("{}{server}", member.restore_flags);
+        let mut new = format!("{}{server}", member.restore_flags);
+        if let Some(dir) = &member.certs_dir {
+            new += " --certs-dir ";
+            new += &shell::path(dir);
+        }
+        if let Some(token) = member.token.as_deref().filter(|it| *it != DEFAULT_TOKEN) {
+            server += " --initial-cluster-token ";
+            server += &shell::word(token.as_bytes());
+        }
         let bump = format!("--bump-revision {REVISION_BUMP} --mark-compacted");
         match self {
             Self::ListAlarms => "varvectl alarm list".to_owned(),

@@ -17,6 +17,9 @@ use varve_vfs::RealFs;
 
 use crate::console::Console;
 
+/// A restore cannot know the flags that it was not given.
+const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive, and start it with: varve";
+
 /// The flags that `promote` shares with the restores.
 #[derive(Args, Debug)]
 pub(super) struct ServerFlags {
@@ -128,12 +131,7 @@ impl ServerFlags {
                 dirs.into_iter()
                     .chain(texts.chain(self.shorthands()).map(word)),
             );
-            let first = if self.are_given() {
-                ""
-            } else {
-                "add its listen and TLS flags, if any, and "
-            };
-            return format!("{first}start the member with: varve {flags}");
+            return format!("{START} {flags}");
         };
         // With a file, the server ignores etcd's flags. A JSON string is valid YAML.
         let dirs = dirs.map(|(key, dir)| (key, dir.map(Path::to_string_lossy)));
@@ -145,7 +143,7 @@ impl ServerFlags {
             .collect();
         let flags = [("config-file", Some(file.as_str()))].into_iter();
         let flags = shell::flags(flags.chain(self.shorthands()).map(word));
-        let start = format!("start the member with: varve {flags}");
+        let start = format!("{START} {flags}");
         if keys.is_empty() {
             return start;
         }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
 use varve_backend::ErrorKind;
+use varve_state::directory::advice::Subject;
 use varve_state::directory::evidence::Files;
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
@@ -34,6 +35,9 @@ pub struct Repair {
     /// The member's --config-file, for the restore that this command may suggest
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
+    /// The member's --initial-cluster-token, for the restore that this command may suggest
+    #[arg(long, value_name = "TOKEN")]
+    initial_cluster_token: Option<String>,
     /// Carry out the plan [default: show it, change nothing and exit with 2]
     #[arg(long)]
     apply: bool,
@@ -76,8 +80,13 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         Origin::Database => Source::Database,
     });
     let context = || format!("failed to repair {}", root.display());
+    let flags = Subject {
+        config_file: args.config_file.clone(),
+        token: args.initial_cluster_token.clone(),
+        ..Subject::default()
+    };
     let plan = files
-        .plan(source, args.config_file.as_deref())
+        .plan(source, Some(&flags))
         .map_err(explain)
         .with_context(context)?;
     print_evidence(&plan, console)?;

@@ -34,6 +34,7 @@ pub fn subject(dir: &DataDir, name: &str, peer_urls: &[String], token: Option<&s
         move_aside: moves.join(" && "),
         data_dir,
         wal_dir,
+        token: token.map(str::to_owned),
         ..Subject::default()
     }
 }

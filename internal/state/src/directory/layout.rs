@@ -270,5 +270,5 @@ pub(crate) fn is_link_or_mount(dir: &Path) -> bool {
     };
     #[cfg(not(unix))]
     let device = |_: &Path| 0;
-    dir.is_symlink() || device(dir) != device(&varve_vfs::parent_dir(dir))
+    dir.is_symlink() || dir.exists() && device(dir) != device(&varve_vfs::parent_dir(dir))
 }

@@ -13,6 +13,7 @@ use super::survey::{Network, Response, Survey};
 use crate::config::Config;
 use crate::peers::routes::{Early, Standing};
 use crate::start::advice::{self, Advice};
+use crate::start::lost;
 
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -149,7 +150,10 @@ impl Case {
             }
             Reason::Unpaired => (problem, advice::UNPAIRED),
             Reason::PartnerDiffers => (problem, advice::PARTNER_DIFFERS),
-            Reason::Archive => ("the data directory is empty", advice::NO_DATA),
+            Reason::Archive => (
+                "the data directory is empty, but the cluster has already been bootstrapped",
+                advice::HAS_RUN,
+            ),
             Reason::CatchingUp => (
                 "failed to force a new cluster: a repair has not caught up with the database that it replaced",
                 advice::FINISH_CATCH_UP,
@@ -260,13 +264,21 @@ fn describe(peer: Peer, response: &Response) -> Option<&str> {
 
 impl Repair<'_> {
     pub(super) fn refusal(&self, case: &mut Case, reason: Reason, survey: &Survey) -> StartError {
-        if let Some(archive) = case.archive.take().filter(|_| reason == Reason::Archive) {
-            return archive.map_or_else(|error| error, |found| found.refusal(self.config));
+        match case.archive.take().filter(|_| reason == Reason::Archive) {
+            Some(Err(error)) => return error,
+            // A running cluster has more than its archive.
+            Some(Ok(found)) if !survey.peers_have_quorum() => {
+                return found.refusal(self.config, !case.peers.is_empty());
+            }
+            _ => {}
         }
         if let Some(cause) = case.cause.take_if(|_| reason == Reason::Stuck) {
             return cause;
         }
-        let (why, advice) = case.explain(reason, survey);
+        let (why, mut advice) = case.explain(reason, survey);
+        if advice == advice::SOLE_LOG {
+            advice = lost::newest_source(self.config, case.found.stored.index.unwrap_or(0));
+        }
         // The cause of an unpaired database only repeats the reason.
         let cause = case.cause.take().filter(|_| reason != Reason::Unpaired);
         StartError::unrecovered(cause, why, advice)

@@ -14,6 +14,7 @@ use super::operator::{copy_dir, value, wait_logged};
 use super::repair::{VALUE, failed_start, flip};
 use crate::harness::{binary, require_varve};
 
+mod archive;
 mod config_file;
 mod doctor;
 
@@ -154,6 +155,7 @@ fn restore_and_start(group: &mut Group, command: &str) {
     let notes = run(group, command, 0);
     let member = format!("one member: m0={}", group.seats[0].peer_url());
     assert!(notes.contains(&member), "{notes}");
+    assert!(notes.contains("keep the member's other flags"), "{notes}");
     let (_, flags) = notes.split_once("with: varve ").unwrap();
     let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
     group.seats[0].flags = flags.lines().map(str::to_owned).collect();
@@ -322,6 +324,7 @@ fn roll_forward(remedy: Remedy) {
             assert!(flip(&database(&group)) > 0);
             advised(&mut group, 0, remedy)
         };
+        assert!(command.contains("--initial-cluster-token tkn"), "{command}");
         restore_and_start(&mut group, &command);
         assert_eq!(value(&group, 0, "later"), "x");
         assert_eq!(revision(&group), last);

@@ -1,5 +1,4 @@
 //! `varveutl repair`: the repairs that rest on an operator's knowledge, because the files do not prove them.
-use std::path::Path;
 
 use varve_machine::EngineKind;
 use varve_machine::StartError;
@@ -51,11 +50,11 @@ const NOT_A_DATABASE: &str = "this command replaces only a database, and needs a
 impl Files {
     /// Reads the whole directory and plans its repair from `source`, or else from the safest one. Changes nothing.
     ///
-    /// `config_file` is the member's, for the command that an impossible plan suggests.
+    /// `flags` has the member's configuration file and token, for the command that an impossible plan suggests.
     pub fn plan(
         &self,
         source: Option<Source>,
-        config_file: Option<&Path>,
+        flags: Option<&Subject>,
     ) -> Result<Plan, StartError> {
         let (database, journal) = (self.database()?, Journal::read(&self.fs, &self.dir)?);
         let stored = StoredState::read(&database, true)?;
@@ -86,7 +85,7 @@ impl Files {
                     is_unusable = !matches!(error, StartError::Unrecovered { .. })
                         && (error.is_database_damage() || error.is_log_damage());
                     advice = match error.next_step() {
-                        Some(next) => self.advise(next, &found, config_file),
+                        Some(next) => self.advise(next, &found, flags),
                         None => "no repair of the files helps".to_owned(),
                     };
                     problem = Some(error.to_string());
@@ -95,7 +94,7 @@ impl Files {
             }
             match problem {
                 None => Remedy::Nothing,
-                Some(_) if is_unusable => self.choose(&found, source, config_file)?,
+                Some(_) if is_unusable => self.choose(&found, source, flags)?,
                 Some(_) => Remedy::Impossible(advice),
             }
         };
@@ -107,7 +106,7 @@ impl Files {
     }
 
     /// Most of the member's flags are unknown here, so its name and URLs come from its files.
-    fn advise(&self, advice: Advice, found: &Examination, config_file: Option<&Path>) -> String {
+    fn advise(&self, advice: Advice, found: &Examination, flags: Option<&Subject>) -> String {
         // The Raft snapshot of a restore has no names, but its first entries do.
         let logged = found
             .scan
@@ -116,13 +115,14 @@ impl Files {
         let mut own = lists
             .iter()
             .filter_map(|list| list.member(found.member_id()?));
+        let token = flags.and_then(|it| it.token.as_deref());
         let subject = match own.find(|own| !own.name.is_empty()) {
-            Some(own) => advice::subject(&self.dir, &own.name, &own.peer_urls, None),
-            None => advice::subject(&self.dir, "NAME", &["PEER_URL".to_owned()], None),
+            Some(own) => advice::subject(&self.dir, &own.name, &own.peer_urls, token),
+            None => advice::subject(&self.dir, "NAME", &["PEER_URL".to_owned()], token),
         };
         advice.for_member(&Subject {
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
-            config_file: config_file.map(advice::absolute),
+            config_file: flags.and_then(|it| it.config_file.as_deref().map(advice::absolute)),
             ..subject
         })
     }
@@ -131,7 +131,7 @@ impl Files {
         &self,
         found: &Examination,
         source: Option<Source>,
-        config_file: Option<&Path>,
+        flags: Option<&Subject>,
     ) -> Result<Remedy, StartError> {
         let (local, members) = (found.local, found.members());
         let has_peers = members.members().any(|m| Some(m.id) != found.member_id());
@@ -159,7 +159,7 @@ impl Files {
                 (Some(_), EngineKind::Btree) if local.log == Log::Intact => {
                     ReadOnlyFs::strictly(&self.fs, |fs| check_received(fs, &found.database.path()))?
                         .err()
-                        .map(|_| self.advise(advice::BROKEN_PAGES, found, config_file))
+                        .map(|_| self.advise(advice::BROKEN_PAGES, found, flags))
                 }
                 _ => Some(
                     "--from database needs a btree file that fails only its checksums".to_owned(),
@@ -182,7 +182,7 @@ impl Files {
                 } else {
                     advice::WAL_IS_TOO_SHORT
                 };
-                format!("{reason}. {}", self.advise(advice, found, config_file))
+                format!("{reason}. {}", self.advise(advice, found, flags))
             }),
             Source::Peers => None,
         };
