@@ -5,6 +5,7 @@ Needs root, kubeadm (VARVE_KUBERNETES) and etcd 3.6 (VARVE_ETCD36). No container
 chroot with the user, environment and command of its Dockerfile stage, inside a private network namespace.
 """
 
+import fcntl
 import json
 import os
 import re
@@ -108,6 +109,56 @@ class Container:
                     os.killpg(process.pid, signal.SIGTERM)
 
 
+class BackupHost:
+    """A host with the unpacked tarball, which runs the commands of its units as an unprivileged user."""
+
+    def __init__(self, root: Path, tarball: Path) -> None:
+        self.root, self.prefix, self.backups = root, root / "usr/local", root / "my backups"
+        self.prefix.mkdir(parents=True)
+        run("tar", "-C", self.prefix, "--strip-components=1", "-xf", tarball)
+        self.backups.mkdir()
+        self.env = {"PATH": f"{self.prefix}/bin:/usr/bin:/bin"}
+        names = ["--member=a=127.0.0.1", "--client=alice", "--client=root"]
+        run(self.prefix / "bin/varveutl", "certs", "create", root / "tls", *names)
+        run("chown", "-R", "65534", root)
+        # Every variable in the packaged file is in use, so that a misspelled one fails the test.
+        settings = (self.prefix / "share/doc/varve/varve-backup.default").read_text()
+        values = {
+            "VARVE_BACKUP_KEEP": "2",
+            "VARVE_BACKUP_DIR": str(self.backups),
+            "ETCDCTL_ENDPOINTS": "127.0.0.1:12379",
+            "ETCDCTL_CERTS_DIR": str(root / "tls"),
+            "ETCDCTL_CERT_NAME": "root",
+        }
+        self.env |= {name: values[name] for name in re.findall(r"^#(\w+)=", settings, re.MULTILINE)}
+
+    def call(self, *command: str | Path, **env: str) -> subprocess.CompletedProcess[str]:
+        env = self.env | env
+        return subprocess.run(command, env=env, user=65534, cwd="/", text=True, capture_output=True, check=False)
+
+    def back_up(self, **env: str) -> subprocess.CompletedProcess[str]:
+        unit = (self.prefix / "lib/systemd/system/varve-backup.service").read_text()
+        return self.call(self.root / find(r"^ExecStart=/(\S+)$", unit), **env)
+
+    def files(self) -> dict[str, bytes]:
+        return {path.name: path.read_bytes() for path in self.backups.iterdir()}
+
+    @contextmanager
+    def serving(self) -> Iterator[None]:
+        flags = ["--name=a", "--certs-dir=tls", "--advertise-host=127.0.0.1:12379", "--bcrypt-cost=4"]
+        log = self.root / "log"
+        command: list[str | Path] = [self.prefix / "bin/varve", *flags]
+        with log.open("w") as output, subprocess.Popen(command, cwd=self.root, stderr=output) as process:
+            try:
+                deadline = time.monotonic() + 60
+                while self.call("varvectl", "put", "key", "value").returncode != 0:
+                    assert process.poll() is None and time.monotonic() < deadline, log.read_text()
+                    time.sleep(0.1)
+                yield
+            finally:
+                process.terminate()
+
+
 class Packages(unittest.TestCase):
     work: Path
 
@@ -184,6 +235,81 @@ class Packages(unittest.TestCase):
         self.assertIn("etcd Version", run(host / find(r"^ExecStart=/(\S+)", unit), "--version"))
         users = (host / "usr/local/lib/sysusers.d/varve.conf").read_text()
         self.assertEqual(find(r"^u (\w+)", users), find(r"^User=(\w+)", unit))
+
+    def backup_host(self) -> BackupHost:
+        [tarball] = self.work.glob("packages/*.tar.gz")
+        return BackupHost(Path(self.enterContext(tempfile.TemporaryDirectory())), tarball)
+
+    def test_backups_are_private_and_only_their_own_oldest_are_deleted(self) -> None:
+        host = self.backup_host()
+        name = os.uname().nodename
+        foreign = {"manual.db", f"{name}-20010101T000000Z.db", "other-20010101T000000Z.db"}
+        # The last two are what a killed run leaves behind.
+        for file in [*foreign, f".{name}.partial", f".{name}.partial.part"]:
+            (host.backups / file).touch()
+        saved: list[Path] = []
+        with host.serving():
+            for _ in range(4):
+                result = host.back_up()
+                self.assertEqual((result.returncode, result.stderr), (0, ""))
+                saved.append(Path(find(r"^saved and verified (.*)", result.stdout)))
+                kept = {path.name for path in saved[-2:]}
+                self.assertEqual(host.files().keys(), foreign | kept | {f".{name}.list", f".{name}.lock"})
+            # A backup that the operator has moved away does not count.
+            saved[-1].rename(host.root / "moved.db")
+            self.assertEqual(host.back_up().returncode, 0)
+        self.assertEqual(saved[-2].stat().st_mode & 0o777, 0o600)
+        status = host.call("varveutl", "snapshot", "status", saved[-2], "-w", "fields")
+        self.assertIn('"Keys" : 1', status.stdout)
+
+    def test_a_failed_backup_changes_nothing(self) -> None:
+        host = self.backup_host()
+        # This varvectl corrupts the file after it has saved it.
+        faulty = host.root / "faulty/varvectl"
+        faulty.parent.mkdir()
+        faulty.write_text(f'#!/bin/sh\n{host.prefix}/bin/varvectl "$@" && sed -i s/value/VALUE/ "$3"\n')
+        faulty.chmod(0o755)
+
+        def check(cause: str, **env: str) -> None:
+            before = host.files()
+            result = host.back_up(**{"VARVE_BACKUP_KEEP": "1", **env})
+            self.assertEqual((result.returncode, result.stdout), (1, ""), result.stderr)
+            self.assertIn(cause, result.stderr)
+            self.assertEqual(host.files(), before)
+
+        with host.serving():
+            for command in ("user add root:pw", "user grant-role root root", "auth enable"):
+                self.assertEqual(host.call("varvectl", *command.split()).returncode, 0)
+            self.assertEqual([host.back_up().returncode for _ in range(2)], [0, 0])
+            check("failed to verify", PATH=f"{faulty.parent}:{host.env['PATH']}")
+            check("failed to save", ETCDCTL_CERT_NAME="alice")
+            for keep in ("0", "-1", "08", "1 week"):
+                check("VARVE_BACKUP_KEEP must be", VARVE_BACKUP_KEEP=keep)
+            check("must be an absolute path", VARVE_BACKUP_DIR="backups")
+            check("is not a directory", VARVE_BACKUP_DIR=str(host.root / "unmounted"))
+            with next(host.backups.glob(".*.lock")).open() as lock:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                check("another backup")
+        check("failed to save")
+
+    def test_units_are_valid_in_both_packages(self) -> None:
+        tarball = self.backup_host().root
+        # cargo-deb is not installed, so this follows its list of assets.
+        deb = self.work / "deb-units"
+        metadata = tomllib.loads((ROOT / "server/Cargo.toml").read_text())["package"]["metadata"]["deb"]
+        for source, destination, mode in metadata["assets"]:
+            if destination.startswith(("usr/bin/", "usr/lib/")):
+                path = self.work / "bin" / Path(source).name if source.startswith("target/") else ROOT / "server" / source
+                run("install", "-D", "-m", mode, "-t", deb / destination, path)
+            elif destination.startswith("etc/"):
+                self.assertEqual((mode, f"/{destination}" in metadata["conf-files"]), ("600", True))
+        for root in (tarball, deb):
+            self.assertEqual(list(root.glob("**/*.wants")), [])
+            run("install", "-D", "-m644", "/usr/lib/systemd/system/sysinit.target", "-t", root / "etc/systemd/system")
+            units = ["varve.service", "varve-backup.service", "varve-backup.timer"]
+            command = ["systemd-analyze", "verify", "--man=no", f"--root={root}", *units]
+            result = subprocess.run(command, text=True, capture_output=True, check=False)
+            self.assertEqual((result.returncode, result.stdout + result.stderr), (0, ""))
 
     def test_checksums_cover_every_artifact(self) -> None:
         packages = self.work / "packages"
