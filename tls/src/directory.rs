@@ -1,6 +1,7 @@
 //! The layout of a certificate directory, which `varveutl certs` writes and `--certs-dir` reads.
 //!
 //! It has the CA bundle `ca.crt`, and the files `NAME.crt` and `NAME.key` for each member and client.
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
@@ -31,6 +32,19 @@ pub fn is_hidden(name: &str) -> bool {
 pub fn is_member(cert: &Path) -> Result<bool, TlsError> {
     let names = read_certificates(cert)?.remove(0).extensions.names;
     Ok(names.verify_host(MEMBER_HOST).is_ok())
+}
+
+/// The earliest expiry in a certificate or CA file, or `None` if the file cannot be loaded.
+pub fn expiry(path: &Path) -> Option<SystemTime> {
+    let certificates = read_certificates(path).ok()?;
+    // A renewed CA supersedes its older copies in the same bundle.
+    let mut latest = BTreeMap::new();
+    for certificate in &certificates {
+        let identity = (certificate.subject(), certificate.public_key_der());
+        let time = latest.entry(identity).or_insert(SystemTime::UNIX_EPOCH);
+        *time = certificate.not_after().max(*time);
+    }
+    latest.into_values().min()
 }
 
 /// A member's or a client's certificate and key.

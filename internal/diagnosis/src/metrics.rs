@@ -76,6 +76,11 @@ impl Metrics {
         samples.map(|(_, value)| value).sum()
     }
 
+    /// The labels and the value of each sample of a metric.
+    pub(crate) fn samples(&self, name: &str) -> &[(String, f64)] {
+        self.0.get(name).map_or(&[], Vec::as_slice)
+    }
+
     /// Whether any metric's name starts with `prefix`.
     pub(crate) fn has_prefix(&self, prefix: &str) -> bool {
         self.0.keys().any(|name| name.starts_with(prefix))

@@ -1,5 +1,7 @@
 //! What is wrong with a cluster, and what to do about it: for the console's first page and for `varvectl doctor`.
 mod alarms;
+mod certificates;
+mod checklist;
 mod comparisons;
 mod identity;
 mod learners;
@@ -15,6 +17,8 @@ use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 use super::metrics::Metrics;
 use super::reports::Space;
 use super::units::{size_per_second, time};
+pub use certificates::check_expiry;
+pub use checklist::checklist;
 pub use identity::{Program, is_misdirected, leads_to_other_cluster, verify_identity};
 pub use members::{PROMOTE_STANDBY, is_quorum_loss_unproven};
 pub use reach::{is_state_unknown, note_quorum, usable_urls};
@@ -37,6 +41,17 @@ impl Examined<'_> {
 
     fn gauge(&self, name: &str) -> Option<f64> {
         self.metrics?.sum(name)
+    }
+
+    /// The member's quota in bytes, if it is known. It is not positive if the quota is disabled.
+    #[doc(hidden)]
+    pub fn quota(&self) -> Option<i64> {
+        // Only etcd 3.6 and later have it in the status, but all have the metric.
+        let from_status = self.status.ok().map(|status| status.db_size_quota);
+        let from_metrics = self.gauge("etcd_server_quota_backend_bytes");
+        #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
+        let from_metrics = from_metrics.map(|bytes| bytes as i64);
+        from_status.filter(|bytes| *bytes != 0).max(from_metrics)
     }
 }
 

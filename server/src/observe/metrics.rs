@@ -310,6 +310,8 @@ impl Metrics {
     /// A database image was streamed to a client.
     pub(crate) fn observe_snapshot(&self, took: Duration) {
         self.disk.backend_snapshot.observe(took.as_secs_f64());
+        let now = crate::runtime::unix_ms() / 1000;
+        self.disk.snapshot_sent.set(saturating(now));
     }
 
     /// Space is being given back, until [`Self::defrag_ended`].

@@ -368,6 +368,73 @@ fn the_expiry_metric_follows_the_files() {
     assert_eq!(metric("a.crt"), 0);
 }
 
+#[test]
+fn doctor_reports_expiry_and_its_command_renews_the_certificate() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let (_member, ip) = pki.serve(&program("varve"));
+    let endpoints = format!("--endpoints=https://{ip}:{CLIENT_PORT}");
+    let doctor = |timeout: &str| {
+        let timeouts = ["dial", "command"].map(|kind| format!("--{kind}-timeout={timeout}"));
+        let line = [
+            "doctor",
+            "--certs-dir=.",
+            &endpoints,
+            &timeouts[0],
+            &timeouts[1],
+        ];
+        run_in(pki.0.path(), "varvectl", &line)
+    };
+    let patient = "1m";
+    let text = doctor(patient).out;
+    for expected in [
+        "note  This client: a certificate in ./alice.crt expires in",
+        "-> varveutl certs renew . alice\n",
+        "note  Member a: a certificate in a.crt expires in",
+        "ok    This client: ./ca.crt is valid",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+
+    pki.certs("renew . a alice --days 90");
+    let key = |name: &str| KeyPair::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
+    let mut ca = CertificateParams::default();
+    let subject = varve_tls::read_certificates(&pki.path("ca.crt"))
+        .unwrap()
+        .remove(0);
+    ca.distinguished_name = rcgen::DistinguishedName::new();
+    ca.distinguished_name
+        .push(DnType::CommonName, subject.common_name().unwrap());
+    let issuer = rcgen::Issuer::new(ca, key("ca"));
+    for (name, hosts) in [("alice", Vec::new()), ("a", vec![ip.to_string()])] {
+        let (file, mut params) = (
+            format!("{name}.crt"),
+            CertificateParams::new(hosts).unwrap(),
+        );
+        params.not_after = date_time_ymd(2001, 1, 1);
+        let expired = params.signed_by(&key(name), &issuer).unwrap();
+        let valid = pki.read(&file);
+        fs::write(pki.path(&file), expired.pem()).unwrap();
+        let run = doctor("5s");
+        assert_eq!(run.code, Some(1), "{run:?}");
+        assert!(
+            run.out.starts_with("BAD   A certificate has expired"),
+            "{run:?}"
+        );
+        assert_eq!(
+            run.out.contains("alice.crt expired"),
+            name == "alice",
+            "{run:?}"
+        );
+        assert!(!run.out.contains("quorum"), "{run:?}");
+        fs::write(pki.path(&file), valid).unwrap();
+    }
+    let run = doctor(patient);
+    assert!(
+        run.out.contains("alice.crt is valid") && !run.out.contains("expire"),
+        "{run:?}"
+    );
+}
+
 fn secure(server: &Path, interrupted_setup: &[&str]) {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let (_member, ip) = pki.serve(server);

@@ -107,6 +107,38 @@ fn one_member_at_two_addresses_is_listed_once_with_its_program() {
 }
 
 #[test]
+fn the_checklist_is_advice_and_follows_what_clients_do() {
+    const DOCTOR: [&str; 3] = ["doctor", "--dial-timeout=1m", "--command-timeout=1m"];
+    let server = start(builder());
+    let ctl = Ctl::at(&endpoint(&server));
+    let doctor = || ctl.run(&DOCTOR).out;
+    let text = doctor();
+    for area in ["Backups", "Compaction"] {
+        let expected = format!("note  {area} could not be confirmed");
+        assert!(text.contains(&expected), "{text}");
+    }
+
+    let dir = tempfile::tempdir().unwrap();
+    ctl.good(&["put", "key", "value"]);
+    ctl.good(&["compaction", "2", "--physical"]);
+    ctl.good(&[
+        "snapshot",
+        "save",
+        dir.path().join("a.db").to_str().unwrap(),
+    ]);
+    // The member records both after it has responded.
+    wait_for("the snapshot and the compaction", || {
+        let text = doctor();
+        (text.contains("ok    Backups: a client") && text.contains("ok    Compaction: last run"))
+            .then_some(())
+    });
+
+    let server = start(builder().flag("auto-compaction-retention", "1h"));
+    let text = Ctl::at(&endpoint(&server)).run(&DOCTOR).out;
+    assert!(text.contains("ok    Compaction: automatic"), "{text}");
+}
+
+#[test]
 fn a_standbys_operator_is_sent_to_the_promotion() {
     let primary = start(builder().name("east"));
     let standby = builder().name("west").flag("serve-as-learner", true);

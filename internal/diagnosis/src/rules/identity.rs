@@ -84,11 +84,16 @@ impl Program {
         })
     }
 
-    fn describe(&self) -> String {
+    /// The name and the program's own version.
+    pub fn release(&self) -> String {
         let version = self.version.as_deref().unwrap_or("0.2 or earlier");
+        format!("{} {version}", self.name)
+    }
+
+    fn describe(&self) -> String {
         match self.name {
-            "etcd" => format!("etcd {version}"),
-            name => format!("{name} {version} (as etcd {})", self.etcd_version),
+            "etcd" => self.release(),
+            _ => format!("{} (as etcd {})", self.release(), self.etcd_version),
         }
     }
 }

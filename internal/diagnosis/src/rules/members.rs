@@ -133,9 +133,11 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
             format!("Member {name} could not be checked"),
             format!("Certificate verification failed, so its health is unknown: {why}."),
         );
-        return Some(found.step(
-            "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
-        ));
+        return Some(found.step(if why.contains("certificate has expired") {
+            "Check this machine's clock. Then renew the certificate, for example with `varveutl certs renew DIR`, and replace its file."
+        } else {
+            "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl)."
+        }));
     }
     if rejects_credentials(member) {
         let found = Finding::bad(

@@ -66,12 +66,7 @@ fn sizes(member: &Examined<'_>, cluster: &Cluster) -> Vec<Finding> {
     };
     let (size, used, name) = (status.db_size, status.db_size_in_use, member.name());
     let mut found = Vec::new();
-    // Only etcd 3.6 and later tell their quota in the status; all have it among their metrics.
-    let from_metrics = member.metrics;
-    let from_metrics = from_metrics.and_then(|it| it.sum("etcd_server_quota_backend_bytes"));
-    #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
-    let from_metrics = from_metrics.map_or(0, |bytes| bytes as i64);
-    let quota = status.db_size_quota.max(from_metrics);
+    let quota = member.quota().unwrap_or(0);
     if quota > 0 && size / FULL > quota / 100 {
         let (size, quota) = (signed_size(size), signed_size(quota));
         let what = format!("Member {name}: database uses {size} of its {quota} quota");
@@ -172,7 +167,7 @@ fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
 }
 
 /// Only a Varve has one, with `--archive`.
-fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
+pub(super) fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
     let behind = members.iter().filter_map(|member| {
         let seconds = member.metrics?.sum("varve_archive_behind_seconds")?;
         Some((member, seconds))

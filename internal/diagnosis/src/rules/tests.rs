@@ -183,6 +183,14 @@ fn the_reason_is_told_in_plain_words() {
     assert_eq!(found[0].why, "http://a:1: connection refused.");
 }
 
+#[test]
+fn an_expired_certificate_is_not_a_missing_ca() {
+    let mut answers = three();
+    answers[2].status = Err("x509: certificate has expired or is not yet valid");
+    let steps = &found(&answers, &[])[0].steps;
+    assert!(steps[0].contains("certs renew"), "{steps:?}");
+}
+
 fn alarm(kind: AlarmType) -> AlarmMember {
     AlarmMember {
         member_id: 1,

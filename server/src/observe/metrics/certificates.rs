@@ -1,11 +1,11 @@
 //! Expiry times of the member's certificates and CA bundles.
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::UNIX_EPOCH;
 
 use prometheus::proto::MetricFamily;
 use varve_telemetry::{Registrar, saturating};
-use varve_tls::read_certificates;
+use varve_tls::directory::expiry;
 
 use crate::config::Config;
 
@@ -42,23 +42,11 @@ impl Certificates {
             &["file"],
         );
         for path in &self.0 {
+            let since = expiry(path).and_then(|time| time.duration_since(UNIX_EPOCH).ok());
             gauges
                 .with_label_values(&[path.to_string_lossy()])
-                .set(expiry(path).map_or(0, saturating));
+                .set(since.map_or(0, |since| saturating(since.as_secs())));
         }
         registrar.into_registry().gather()
     }
-}
-
-fn expiry(path: &Path) -> Option<u64> {
-    let certificates = read_certificates(path).ok()?;
-    // A renewed CA supersedes its older copies in the same bundle.
-    let mut latest = BTreeMap::new();
-    for certificate in &certificates {
-        let identity = (certificate.subject(), certificate.public_key_der());
-        let time = latest.entry(identity).or_insert(UNIX_EPOCH);
-        *time = certificate.not_after().max(*time);
-    }
-    let earliest = latest.into_values().min()?;
-    Some(earliest.duration_since(UNIX_EPOCH).ok()?.as_secs())
 }

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use varve_raftnode::DiskState;
 use varve_telemetry::Registrar;
 
-use crate::config::Config;
+use crate::config::{AutoCompaction, Config};
 
 /// Something that the member does about a fault without an operator.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -66,6 +66,11 @@ impl Faults {
             .set(i64::try_from(config.max_learners).unwrap_or(i64::MAX));
         r.gauge("varve_server_auto_rejoin", "Whether --auto-rejoin is set.")
             .set(config.auto_rejoin.into());
+        r.gauge(
+            "varve_server_auto_compaction",
+            "Whether --auto-compaction-retention is set.",
+        )
+        .set((config.auto_compaction != AutoCompaction::Off).into());
         let actions = r.counters(
             "varve_automatic_actions_total",
             "Automatic responses to faults.",

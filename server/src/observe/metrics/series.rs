@@ -288,6 +288,7 @@ pub(super) struct Disk {
     pub(super) snap_db_fsync: Histogram,
     pub(super) backend_commit: Histogram,
     pub(super) backend_snapshot: Histogram,
+    pub(super) snapshot_sent: IntGauge,
     pub(super) backend_defrag: Histogram,
     pub(super) defrag_inflight: IntGauge,
 }
@@ -343,6 +344,10 @@ impl Disk {
                 "etcd_disk_backend_snapshot_duration_seconds",
                 "Backend snapshot streaming duration in seconds.",
                 (0.01, 2.0, 17),
+            ),
+            snapshot_sent: r.gauge(
+                "varve_snapshot_sent_timestamp_seconds",
+                "When a complete snapshot was last sent to a client; 0 if none since the start.",
             ),
             backend_defrag: r.histogram(
                 "etcd_disk_backend_defrag_duration_seconds",

@@ -15,7 +15,7 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
 use varve_diagnosis::{
-    Examined, Finding, Metrics, PROMOTE_STANDBY, diagnose_with_space, lacks_quorum,
+    Examined, Finding, Metrics, PROMOTE_STANDBY, checklist, diagnose_with_space, lacks_quorum,
     unassessed_disks, usable_urls,
 };
 
@@ -105,6 +105,8 @@ impl Doctor {
         report.findings.extend(unassessed_disks(&examined));
         clocks::judge(&seen, &mut report);
         certificates::judge(&seen, &mut report);
+        certificates::judge_own(&context.global, &mut report)?;
+        report.findings.extend(checklist(&examined));
         report
             .findings
             .extend(membership::check(&client, &seen).await);
@@ -247,6 +249,19 @@ async fn report_without_members(
                 .step("Check that the process is running, and read its log."),
             ),
         }
+    }
+    let has_expired = certificates::judge_own(&context.global, &mut report)?;
+    let is_expiry = |it: &Finding| it.why.contains("certificate has expired");
+    // Advice on quorum loss would be harmful, because the cluster may be healthy.
+    if gauges.is_empty() && (has_expired || report.findings.iter().any(is_expiry)) {
+        let finding = Finding::bad(
+            "A certificate has expired, so the cluster's state is unknown",
+            "No endpoint could be checked. The members may still be serving other clients.",
+        )
+        .step("Check this machine's clock. Then renew the certificates, and replace the files here and on the members, which need no restart.")
+        .step("If varveutl issued them, run `varveutl certs renew DIR` on the directory that has ca.key.");
+        report.findings.insert(0, finding);
+        return report.print(context);
     }
     let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
     let lacks_leader = !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0);

@@ -1,11 +1,14 @@
-//! When the certificates end that servers show.
+//! When the certificates expire that the members present, and those that this client uses.
 use std::time::SystemTime;
 
-use varve_diagnosis::Finding;
+use varve_diagnosis::{Finding, check_expiry};
+use varve_tls::directory::expiry;
 use x509_parser::parse_x509_certificate;
 
 use super::report::Report;
 use crate::ctl::care::survey::Seen;
+use crate::ctl::failure::Failure;
+use crate::ctl::line::global::Global;
 
 const DAY: i64 = 24 * 60 * 60;
 /// Days before the end in which there is time to act without haste.
@@ -36,9 +39,26 @@ pub(super) fn judge(seen: &[Seen], report: &mut Report) {
     }
     if let Some(days) = least.filter(|days| *days >= WARNING_DAYS) {
         report.good(format!(
-            "Certificates are valid for at least {days} more days"
+            "Server certificates are valid for at least {days} more days"
         ));
     }
+}
+
+/// Checks this client's certificate and CA bundle. Returns whether its certificate has expired.
+pub(super) fn judge_own(global: &Global, report: &mut Report) -> Result<bool, Failure> {
+    let files = global.tls()?.unwrap_or_default();
+    let cert = Some(files.cert).filter(|path| !path.as_os_str().is_empty());
+    let [own, _] = [cert, files.trusted_ca].map(|path| {
+        let path = path?;
+        // A pipe cannot be read again.
+        let end = path.is_file().then(|| expiry(&path)).flatten();
+        report.add(check_expiry("This client", &path, end).unwrap_or_else(|| {
+            let path = path.display();
+            Finding::good(format!("This client: {path} is valid for at least 30 days"))
+        }));
+        end
+    });
+    Ok(own.is_some_and(|end| end < SystemTime::now()))
 }
 
 /// The last second of a certificate, since 1970.
