@@ -5,6 +5,7 @@ pub(crate) mod members;
 pub(crate) mod pulse;
 pub(crate) mod recorder;
 pub(crate) mod rights;
+pub(crate) mod search;
 pub(crate) mod source;
 pub(crate) mod space;
 pub(crate) mod tree;

@@ -48,7 +48,7 @@ impl Seen {
     }
 }
 
-/// Looks at every member.
+/// Looks at every member, and sorts them by name.
 pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen>, Error> {
     let request = MemberListRequest {
         linearizable: false,
@@ -77,6 +77,7 @@ pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen
         }
     });
     let mut seen = join_all(looks).await;
+    seen.sort_by_cached_key(Seen::name);
     let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
     if is_quorum_loss_unproven(&examined) && has_quorum(client).await {
         for seen in &mut seen {

@@ -1,12 +1,14 @@
-//! Keys as a tree that is opened folder by folder.
+//! Keys as a tree that is opened folder by folder, or as the results of a search.
 use askama::Template;
 use bytes::Bytes;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::StatusCode;
+use percent_encoding::percent_decode;
 use varve_client::{Client, Error, prefix_end};
 use varve_diagnosis::units::{self, number};
 
 use super::Shown;
+use crate::cluster::search::search;
 use crate::cluster::tree::{self, Entry, Page};
 use crate::cluster::{history, rights};
 use crate::site::Site;
@@ -20,6 +22,8 @@ use crate::web::visit::Visit;
 const ENTRIES: usize = 100;
 /// Folders that are counted at once.
 const AT_ONCE: usize = 16;
+/// The longest search text, which bounds the comparisons for each byte of a key.
+const MAX_SEARCH_BYTES: usize = 256;
 
 #[derive(Template)]
 #[template(path = "keys.html")]
@@ -29,6 +33,11 @@ struct Keys {
     prefix: String,
     prefix_text: String,
     separator: Separator,
+    /// The text to search for. Empty if the page lists a folder.
+    contains: String,
+    /// The link to the first page.
+    first: String,
+    /// The keys under the prefix, or those that this page searched.
     total: String,
     rows: Vec<Row>,
     /// The link to the next page.
@@ -76,7 +85,11 @@ impl Separator {
     pub(crate) fn choices(self) -> impl Iterator<Item = (char, bool)> {
         Self::ALL
             .into_iter()
-            .map(move |one| (char::from(one.0), one == self))
+            .map(move |one| (one.as_char(), one == self))
+    }
+
+    fn as_char(self) -> char {
+        char::from(self.0)
     }
 
     /// What links have to carry along.
@@ -88,18 +101,30 @@ impl Separator {
     }
 }
 
-/// Shows what stands directly below a prefix.
+/// Shows the entries directly under a prefix, or with `contains`, searches all keys under it.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let (prefix, separator) = (visit.query.bytes("prefix"), Separator::of(visit));
     let from = visit.query.get("from").cloned();
     let is_first = from.is_none();
-    let listed = list(&visit.client, &prefix, from, separator).await;
+    let contains = visit.query.bytes("contains");
+    if contains.len() > MAX_SEARCH_BYTES {
+        let text = format!("The search text is longer than {MAX_SEARCH_BYTES} bytes.");
+        return Err(Failure::Wrong(text));
+    }
+    let listed = if contains.is_empty() {
+        list(&visit.client, &prefix, from, separator).await
+    } else {
+        let found = search(&visit.client, &prefix, from, &contains, ENTRIES).await;
+        found.map(|(searched, page)| (searched, page, Vec::new()))
+    };
     let mut keys = Keys {
         frame: site.frame(visit, Place::Keys, title(&prefix)),
         crumbs: crumbs("keys", &prefix, separator),
         prefix: parameter(&prefix),
         prefix_text: String::from_utf8_lossy(&prefix).into_owned(),
         separator,
+        contains: String::from_utf8_lossy(&contains).into_owned(),
+        first: search_link(&prefix, separator, &contains),
         total: String::new(),
         rows: Vec::new(),
         next: None,
@@ -109,13 +134,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     match listed.map_err(Failure::from) {
         Ok((total, page, counts)) => {
             keys.total = units::keys(total);
-            let next = |from: Bytes| {
-                format!(
-                    "{}&from={}",
-                    link("keys", &prefix, separator),
-                    parameter(&from)
-                )
-            };
+            let next = |from: Bytes| format!("{}&from={}", keys.first, parameter(&from));
             keys.next = page.next.map(next);
             let mut counts = counts.into_iter();
             let rows = page
@@ -131,7 +150,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
             let readable = rights::readable(&visit.client, &session.user).await?;
             let readable = readable
                 .iter()
-                .map(|one| range(&one.key, &one.range_end, separator));
+                .map(|one| range(&one.key, &one.range_end, separator, &contains));
             keys.ranges = Some(readable.collect());
         }
         Err(failure) => return Err(failure),
@@ -184,7 +203,7 @@ fn row(
     }
 }
 
-fn range(start: &Bytes, end: &Bytes, separator: Separator) -> Range {
+fn range(start: &Bytes, end: &Bytes, separator: Separator, contains: &[u8]) -> Range {
     if end.is_empty() {
         let link = format!("key?key={}", parameter(start));
         return Range {
@@ -198,8 +217,17 @@ fn range(start: &Bytes, end: &Bytes, separator: Separator) -> Range {
     } else {
         key(&[&start[..], b" .. ", end].concat())
     };
-    let link = link("keys", start, separator);
+    let link = search_link(start, separator, contains);
     Range { text, link }
+}
+
+/// A link to the keys under a prefix, with a search unless `contains` is empty.
+fn search_link(prefix: &[u8], separator: Separator, contains: &[u8]) -> String {
+    let link = link("keys", prefix, separator);
+    match contains {
+        [] => link,
+        text => format!("{link}&contains={}", parameter(text)),
+    }
 }
 
 /// A link to a page of this prefix.
@@ -238,8 +266,13 @@ pub(crate) fn crumbs(page: &str, path: &[u8], separator: Separator) -> Vec<Crumb
     crumbs
 }
 
-/// Goes to the key that was typed, or to the keys that begin like it.
+/// Goes to the key that was typed, to the keys that begin like it, or to the results of a search.
 pub(crate) async fn find(visit: &Visit) -> Shown {
+    if let Some(contains) = visit.query.get("contains") {
+        // A form field holds only text, so the prefix is encoded twice.
+        let prefix: Vec<u8> = percent_decode(&visit.query.bytes("under")).collect();
+        return Ok(see(&search_link(&prefix, Separator::of(visit), contains)));
+    }
     let typed = visit.query.bytes("key");
     if typed.is_empty() {
         return Ok(see("keys"));

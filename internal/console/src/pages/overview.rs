@@ -7,7 +7,9 @@ use http::{Response, StatusCode};
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::units::{number, signed_size, time};
-use varve_diagnosis::{Examined, Finding, Weight, diagnose, lacks_quorum, replication};
+use varve_diagnosis::{
+    Examined, Finding, Program, Weight, checklist, diagnose, lacks_quorum, replication,
+};
 
 use super::Shown;
 use super::report::{metrics, metrics_of};
@@ -32,6 +34,8 @@ struct Overview {
     members: Vec<Row>,
     /// Learners, priorities and round-trip times that need no attention.
     replication: Vec<Finding>,
+    /// Advice that does not affect the headline.
+    checklist: Vec<Finding>,
     /// Who the figures over time are of.
     here: String,
 }
@@ -42,10 +46,14 @@ struct Row {
     is_here: bool,
     role: &'static str,
     answers: bool,
-    version: String,
+    /// The program and its own version, if its metrics are available.
+    program: Option<String>,
+    /// The etcd version that it reports to clients, unless `program` has it.
+    version: Option<String>,
     took: String,
     behind: String,
     size: String,
+    quota: String,
     url: String,
 }
 
@@ -67,12 +75,16 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
     let newest = newest.map(|status| status.raft_index).max().unwrap_or(0);
     let here = seen.iter().find(|member| member.is_here);
+    let rows = seen.iter().zip(&examined);
     let overview = Overview {
         frame: site.frame(visit, Place::Overview, "Overview"),
         headline: headline(&findings, seen.len()),
         is_well: findings.is_empty(),
         here: here.map(Seen::name).unwrap_or_default(),
-        members: seen.iter().map(|member| row(member, newest)).collect(),
+        members: rows
+            .map(|(seen, examined)| row(seen, examined, newest))
+            .collect(),
+        checklist: checklist(&examined),
         findings,
         replication,
     };
@@ -131,16 +143,30 @@ fn headline(findings: &[Finding], members: usize) -> String {
     }
 }
 
-fn row(member: &Seen, newest: u64) -> Row {
+fn row(member: &Seen, examined: &Examined<'_>, newest: u64) -> Row {
     let status = member.status.as_ref().ok();
     let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let behind = status.map(|status| newest.saturating_sub(status.raft_applied_index));
+    let program = Program::of(examined);
+    let is_etcd = program.as_ref().is_some_and(|it| it.name == "etcd");
+    let quota = status
+        .zip(examined.quota())
+        .map(|(status, quota)| match quota {
+            ..=0 => "none".to_owned(),
+            _ => format!(
+                "{}% of {}",
+                status.db_size.saturating_mul(100) / quota,
+                signed_size(quota)
+            ),
+        });
     Row {
         name: member.name(),
         is_here: member.is_here,
         role: member.role(),
         answers: status.is_some(),
-        version: known(status.map(|status| status.version.clone())),
+        program: program.map(|it| it.release()),
+        version: status.filter(|_| !is_etcd).map(|it| it.version.clone()),
+        quota: known(quota),
         took: known(status.map(|_| time(member.took))),
         behind: known(behind.map(|n| number(i64::try_from(n).unwrap_or(i64::MAX)))),
         size: known(status.map(|status| signed_size(status.db_size))),

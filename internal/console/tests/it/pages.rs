@@ -12,11 +12,13 @@ use crate::server::Server;
 use crate::visitor::Visitor;
 
 /// Name and link of every page that only shows something.
-const PAGES: [(&str, &str); 18] = [
+const PAGES: [(&str, &str); 20] = [
     ("overview", ""),
     ("keys", "keys"),
     ("keys-in-a-folder", "keys?prefix=data/001/"),
     ("keys-hostile", "keys?prefix=hostile/"),
+    ("search", "keys?contains=/0001"),
+    ("search-hostile", "keys?contains=%22%3E%3Cimg"),
     ("key-json", "key?key=app/config.json"),
     ("key-then", "key?key=app/config.json&revision=5"),
     ("key-kubernetes", "key?key=registry/pods/shop/web-0"),
