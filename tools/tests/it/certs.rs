@@ -12,7 +12,7 @@ use varve_testkit::{
     member_args, program, required_path, wait_for,
 };
 
-use crate::tool::{run_in, state_of};
+use crate::tool::{Run, run_in, state_of};
 
 mod certs_dir;
 
@@ -369,20 +369,22 @@ fn the_expiry_metric_follows_the_files() {
 }
 
 #[test]
-fn doctor_reports_expiry_and_its_command_renews_the_certificate() {
+fn doctor_reports_expiry_instead_of_quorum_loss() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let (_member, ip) = pki.serve(&program("varve"));
     let endpoints = format!("--endpoints=https://{ip}:{CLIENT_PORT}");
     let doctor = |timeout: &str| {
-        let timeouts = ["dial", "command"].map(|kind| format!("--{kind}-timeout={timeout}"));
-        let line = [
-            "doctor",
-            "--certs-dir=.",
-            &endpoints,
-            &timeouts[0],
-            &timeouts[1],
-        ];
-        run_in(pki.0.path(), "varvectl", &line)
+        let output = Command::new(program("varvectl"))
+            .args(["doctor", "--certs-dir=.", &endpoints])
+            .args(["dial", "command"].map(|kind| format!("--{kind}-timeout={timeout}")))
+            .current_dir(&pki.0)
+            .output()
+            .unwrap();
+        Run {
+            code: output.status.code(),
+            out: String::from_utf8(output.stdout).unwrap(),
+            err: String::from_utf8(output.stderr).unwrap(),
+        }
     };
     let patient = "1m";
     let text = doctor(patient).out;

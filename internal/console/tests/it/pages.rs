@@ -105,6 +105,10 @@ async fn every_page_is_whole_quiet_and_harmless() {
         bytes += visit(&server, &browser, page, "anyone", 1280, false).await;
         visit(&server, &browser, page, "anyone", 375, true).await;
     }
+    // The side menu leaves the least room for the members just above the narrow layouts.
+    for width in [740, 970] {
+        visit(&server, &browser, PAGES[0], "anyone", width, false).await;
+    }
     let files = "performance.getEntriesByType('resource').reduce((sum, file) => sum + file.decodedBodySize, 0)";
     bytes += browser.ask(files).await.as_f64().unwrap();
     assert!(bytes < ALL_BYTES, "{bytes} bytes");
