@@ -12,7 +12,7 @@ use varve_testkit::{
     member_args, program, required_path, wait_for,
 };
 
-use crate::tool::{run_in, state_of};
+use crate::tool::{Run, run_in, state_of};
 
 mod certs_dir;
 
@@ -367,6 +367,75 @@ fn the_expiry_metric_follows_the_files() {
     assert_eq!(metric("ca.crt"), pki.expiry("other/ca.crt"));
     fs::remove_file(pki.path("a.crt")).unwrap();
     assert_eq!(metric("a.crt"), 0);
+}
+
+#[test]
+fn doctor_reports_expiry_instead_of_quorum_loss() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let (_member, ip) = pki.serve(&program("varve"));
+    let endpoints = format!("--endpoints=https://{ip}:{CLIENT_PORT}");
+    let doctor = |timeout: &str| {
+        let output = Command::new(program("varvectl"))
+            .args(["doctor", "--certs-dir=.", &endpoints])
+            .args(["dial", "command"].map(|kind| format!("--{kind}-timeout={timeout}")))
+            .current_dir(&pki.0)
+            .output()
+            .unwrap();
+        Run {
+            code: output.status.code(),
+            out: String::from_utf8(output.stdout).unwrap(),
+            err: String::from_utf8(output.stderr).unwrap(),
+        }
+    };
+    let patient = "1m";
+    let text = doctor(patient).out;
+    for expected in [
+        "note  This client: a certificate in ./alice.crt expires in",
+        "-> varveutl certs renew . alice\n",
+        "note  Member a: a certificate in a.crt expires in",
+        "ok    This client: ./ca.crt is valid",
+    ] {
+        assert!(text.contains(expected), "{expected}: {text}");
+    }
+
+    pki.certs("renew . a alice --days 90");
+    let key = |name: &str| KeyPair::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
+    let mut ca = CertificateParams::default();
+    let subject = varve_tls::read_certificates(&pki.path("ca.crt"))
+        .unwrap()
+        .remove(0);
+    ca.distinguished_name = rcgen::DistinguishedName::new();
+    ca.distinguished_name
+        .push(DnType::CommonName, subject.common_name().unwrap());
+    let issuer = rcgen::Issuer::new(ca, key("ca"));
+    for (name, hosts) in [("alice", Vec::new()), ("a", vec![ip.to_string()])] {
+        let (file, mut params) = (
+            format!("{name}.crt"),
+            CertificateParams::new(hosts).unwrap(),
+        );
+        params.not_after = date_time_ymd(2001, 1, 1);
+        let expired = params.signed_by(&key(name), &issuer).unwrap();
+        let valid = pki.read(&file);
+        fs::write(pki.path(&file), expired.pem()).unwrap();
+        let run = doctor("5s");
+        assert_eq!(run.code, Some(1), "{run:?}");
+        assert!(
+            run.out.starts_with("BAD   A certificate has expired"),
+            "{run:?}"
+        );
+        assert_eq!(
+            run.out.contains("alice.crt expired"),
+            name == "alice",
+            "{run:?}"
+        );
+        assert!(!run.out.contains("quorum"), "{run:?}");
+        fs::write(pki.path(&file), valid).unwrap();
+    }
+    let run = doctor(patient);
+    assert!(
+        run.out.contains("alice.crt is valid") && !run.out.contains("expire"),
+        "{run:?}"
+    );
 }
 
 fn secure(server: &Path, interrupted_setup: &[&str]) {

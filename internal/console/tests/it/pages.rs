@@ -12,11 +12,13 @@ use crate::server::Server;
 use crate::visitor::Visitor;
 
 /// Name and link of every page that only shows something.
-const PAGES: [(&str, &str); 18] = [
+const PAGES: [(&str, &str); 20] = [
     ("overview", ""),
     ("keys", "keys"),
     ("keys-in-a-folder", "keys?prefix=data/001/"),
     ("keys-hostile", "keys?prefix=hostile/"),
+    ("search", "keys?contains=/0001"),
+    ("search-hostile", "keys?contains=%22%3E%3Cimg"),
     ("key-json", "key?key=app/config.json"),
     ("key-then", "key?key=app/config.json&revision=5"),
     ("key-kubernetes", "key?key=registry/pods/shop/web-0"),
@@ -102,6 +104,10 @@ async fn every_page_is_whole_quiet_and_harmless() {
     for page in PAGES {
         bytes += visit(&server, &browser, page, "anyone", 1280, false).await;
         visit(&server, &browser, page, "anyone", 375, true).await;
+    }
+    // The side menu leaves the least room for the members just above the narrow layouts.
+    for width in [740, 970] {
+        visit(&server, &browser, PAGES[0], "anyone", width, false).await;
     }
     let files = "performance.getEntriesByType('resource').reduce((sum, file) => sum + file.decodedBodySize, 0)";
     bytes += browser.ask(files).await.as_f64().unwrap();
