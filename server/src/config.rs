@@ -264,7 +264,8 @@ pub(crate) struct Origin {
     file: Option<PathBuf>,
     /// Names of the flags that override the file's keys.
     overrides: Vec<String>,
-    certs_dir: Option<PathBuf>,
+    /// `--certs-dir` and `--advertise-host`.
+    shorthands: Option<(String, String)>,
 }
 
 /// Equal settings print the same, whatever their origin.
@@ -390,7 +391,8 @@ impl Config {
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
             config_file: self.origin.file.as_deref().map(advice::absolute),
             overrides: self.origin.overrides.clone(),
-            certs_dir: self.origin.certs_dir.as_deref().map(advice::absolute),
+            shorthands: (self.origin.shorthands.clone())
+                .map(|(dir, host)| (advice::absolute(dir.as_ref()), host)),
             ..advice::subject(&dir, &self.name, &self.peer_urls(), token)
         }
     }

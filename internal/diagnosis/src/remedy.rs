@@ -74,7 +74,8 @@ pub struct Subject {
     pub config_file: Option<PathBuf>,
     /// The names of the flags on its command line that override that file.
     pub overrides: Vec<String>,
-    pub certs_dir: Option<PathBuf>,
+    /// Its `--certs-dir` and `--advertise-host`, if it has both. A restore rejects either alone.
+    pub shorthands: Option<(PathBuf, String)>,
     /// Its `--initial-cluster-token`, which its files do not have.
     pub token: Option<String>,
     pub id: u64,
@@ -107,9 +108,11 @@ impl Remedy {
             server += &shell::path(file);
         }
         let mut new = format!("{}{server}", member.restore_flags);
-        if let Some(dir) = &member.certs_dir {
+        if let Some((dir, host)) = &member.shorthands {
             new += " --certs-dir ";
             new += &shell::path(dir);
+            new += " --advertise-host ";
+            new += &shell::word(host.as_bytes());
         }
         if let Some(token) = member.token.as_deref().filter(|it| *it != DEFAULT_TOKEN) {
             server += " --initial-cluster-token ";

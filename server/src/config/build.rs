@@ -189,7 +189,8 @@ pub(crate) fn build(
         origin: super::Origin {
             file: (flags.config_file.as_ref().filter(|_| flags.from_file)).map(PathBuf::from),
             overrides: flags.overrides.clone(),
-            certs_dir: (flags.certs_dir.as_ref().filter(|dir| !dir.is_empty())).map(PathBuf::from),
+            shorthands: (flags.certs_dir.clone().zip(flags.advertise_host.clone()))
+                .filter(|(_, host)| !host.is_empty()),
         },
         has_fixed_peer_urls,
         self_signed_cert_validity: flags.self_signed_cert_validity(),

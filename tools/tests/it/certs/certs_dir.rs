@@ -213,6 +213,29 @@ fn a_restore_takes_the_servers_flags_and_the_others_join() {
     );
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_member_that_follows_the_advice_to_restore_keeps_tls() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let a = pki.member("a");
+    pki.certs("create tls --client alice");
+    let own = format!("--certs-dir=tls --advertise-host={a}:{CLIENT_PORT}");
+    let mut old = pki.spawn(&program("varve"), "old", &own);
+    wait_for("a write", || pki.dir_ctl(a, "put key value").ok());
+    old.stop(TIMEOUT).unwrap();
+    fs::remove_dir_all(pki.path("a.etcd/member/wal")).unwrap();
+    let _failed = pki.spawn(&program("varve"), "failed", &own);
+    let restore = wait_for("the advice", || {
+        let log = fs::read_to_string(pki.path("failed.log")).unwrap();
+        let (_, command) = log.split_once("Next command: varveutl ")?;
+        Some(command.split_once('"')?.0.replace('\'', ""))
+    });
+    let start = after(&notes(&pki, &restore), ": varve ").replace('\'', "");
+    let _restored = pki.spawn(&program("varve"), "restored", &start);
+    let read = wait_for("a read", || pki.dir_ctl(a, "get key").ok());
+    assert_eq!(read, "key\nvalue\n");
+}
+
 fn run_preflight(pki: &Pki, flags: &str) -> String {
     let output = Command::new(program("varve"))
         .arg("preflight")
