@@ -1,6 +1,6 @@
 //! Frees the space of a cluster's history, for `alarm disarm --compact`.
 use varve_client::proto::etcdserverpb::{
-    CompactionRequest, DefragmentRequest, MemberListRequest, StatusRequest,
+    CompactionRequest, DefragmentRequest, MemberListRequest, RangeRequest, StatusRequest,
 };
 use varve_client::{Client, Error};
 use varve_diagnosis::units::signed_size;
@@ -21,6 +21,10 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     // After that linearizable read, the status includes the operator's latest deletions.
     let status = checked(client, client.status(StatusRequest {}).await)?;
     let revision = status.header.unwrap_or_default().revision;
+    // Only the operator's endpoints are known to lead to this cluster.
+    let patient = patient(context)?;
+    let compaction = Box::pin(compact(&patient, revision));
+    context.while_reachable(&patient, compaction).await?;
     // From here, an advertised URL may lead nowhere, or to another cluster.
     let mut members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
     members.sort_by_key(|seen| seen.member.is_learner);
@@ -30,7 +34,7 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
         .iter()
         .filter(|it| !it.member.client_urls.is_empty())
     {
-        let outcome = match shrink(context, seen, revision).await {
+        let outcome = match shrink(context, &patient, seen, revision).await {
             Ok(outcome) => outcome,
             Err(failure) => {
                 failed.push(seen.member.id);
@@ -43,26 +47,78 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     Ok(failed)
 }
 
-/// Describes what was done.
-async fn shrink(context: &Context, seen: &Seen, revision: i64) -> Result<String, Failure> {
-    let fail = |text: String| Failure::new(Exit::Error, text);
-    let before = seen.status.as_ref().map_err(|why| fail(why.clone()))?;
-    let mut client = context.patient_client()?.at(&seen.url)?;
-    if let Some(timeout) = context.long_timeout() {
-        client = client.with_timeout(timeout);
-    }
-    // A physical compaction waits only for the member that receives it, and does so even if it is a repetition.
+fn patient(context: &Context) -> Result<Client, Failure> {
+    let client = context.patient_client()?;
+    Ok(match context.long_timeout() {
+        Some(timeout) => client.with_timeout(timeout),
+        None => client,
+    })
+}
+
+fn is_compacted(error: &Error) -> bool {
+    matches!(error, Error::Status(status) if status.message == RpcError::Compacted.text())
+}
+
+/// A physical compaction waits only for the member that receives it, and does so even if it is a repetition.
+async fn compact(client: &Client, revision: i64) -> Result<(), Error> {
     let request = CompactionRequest {
         revision,
         physical: true,
     };
+    match client.compact(request).await {
+        Err(error) if !is_compacted(&error) => Err(error),
+        _ => Ok(()),
+    }
+}
+
+/// Finds a URL at which a voter has applied the compaction, so that repeating it there loses nothing. The IDs are no proof,
+/// because separate clusters with the default flags have the same ones.
+async fn locate(
+    context: &Context,
+    patient: &Client,
+    seen: &Seen,
+    revision: i64,
+) -> Result<Client, Failure> {
+    for url in std::iter::once(&seen.url).chain(&context.global.endpoints) {
+        let probe = context.client()?.at(url)?;
+        let status = probe.status(StatusRequest {}).await;
+        let header = status.ok().and_then(|status| status.header);
+        let read = RangeRequest {
+            key: vec![0].into(),
+            revision: revision - 1,
+            ..RangeRequest::default()
+        };
+        if header.is_some_and(|it| it.member_id == seen.member.id)
+            && (revision <= 1 || probe.range(read).await.is_err_and(|it| is_compacted(&it)))
+        {
+            return Ok(patient.at(url)?);
+        }
+    }
+    let text = format!(
+        "the server at {} has not applied the compaction, and may belong to another cluster; add this member to --endpoints",
+        seen.url
+    );
+    Err(Failure::new(Exit::Error, text))
+}
+
+/// Describes what was done.
+async fn shrink(
+    context: &Context,
+    patient: &Client,
+    seen: &Seen,
+    revision: i64,
+) -> Result<String, Failure> {
+    let fail = |text: String| Failure::new(Exit::Error, text);
+    let before = seen.status.as_ref().map_err(|why| fail(why.clone()))?;
+    // A learner rejects compactions and linearizable reads, and gets the compaction from the log.
+    let client = if seen.member.is_learner {
+        patient.at(&seen.url)?
+    } else {
+        locate(context, patient, seen, revision).await?
+    };
     let work = async {
-        // A learner rejects the request, and gets the compaction from the log.
         if !seen.member.is_learner {
-            match client.compact(request).await {
-                Err(Error::Status(status)) if status.message == RpcError::Compacted.text() => {}
-                outcome => _ = outcome?,
-            }
+            compact(&client, revision).await?;
         }
         match client.defragment(DefragmentRequest {}).await {
             Err(error)

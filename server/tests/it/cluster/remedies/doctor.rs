@@ -5,9 +5,9 @@ use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use varve_state::directory::advice::{Remedy, Subject};
 
-use super::{BTREE, LSM, NOT_STRICT, cluster, revision, run, shell};
+use super::{BTREE, LSM, NOT_STRICT, cluster, revision, run, shell, wal};
 use crate::cluster::group::{Group, Seat, field, wait_for};
-use crate::cluster::operator::value;
+use crate::cluster::operator::{copy_dir, value};
 use crate::cluster::repair::VALUE;
 
 /// The only command in the finding that mentions `summary`.
@@ -162,15 +162,33 @@ fn the_alarm_stays_while_live_keys_exceed_the_quota() {
     assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
 }
 
-fn full(flags: &[&str]) -> Group {
-    let group = cluster(1, &[&["--quota-backend-bytes=1500000"], flags].concat());
+fn full() -> Group {
+    let group = cluster(1, &["--quota-backend-bytes=1500000"]);
     assert!(!(0..1000).all(|_| put_large(&group)));
     group
 }
 
 #[test]
 fn space_is_freed_on_the_member_and_not_at_its_advertised_url() {
-    let (mut group, other) = (full(&[]), cluster(1, &[]));
+    for has_same_ids in [false, true] {
+        free_space_beside_another_cluster(has_same_ids);
+    }
+}
+
+fn free_space_beside_another_cluster(has_same_ids: bool) {
+    let (mut group, mut other) = (full(), cluster(1, &[]));
+    if has_same_ids {
+        group.seats[0].stop();
+        other.seats[0].stop();
+        let dirs = |group: &Group| [group.seats[0].data_dir.clone(), wal(group, 0)];
+        for (from, to) in dirs(&group).iter().zip(&dirs(&other)) {
+            std::fs::remove_dir_all(to).unwrap();
+            copy_dir(from, to);
+        }
+        other.restart(0);
+        other.ctl(&[0], &["alarm", "disarm"]);
+        group.restart(0);
+    }
     other.ctl(&[0], &["put", "later", "x"]);
     group.seats[0].stop();
     let flag = format!("--advertise-client-urls={}", other.seats[0].client_url());
@@ -189,7 +207,7 @@ fn space_is_freed_on_the_member_and_not_at_its_advertised_url() {
 
 #[test]
 fn corruption_comes_before_space() {
-    let group = full(&[]);
+    let group = full();
     raise(&group, AlarmType::Corrupt);
     let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
     assert!(refusal.contains("resolve that first"), "{refusal}");
