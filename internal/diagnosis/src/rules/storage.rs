@@ -25,6 +25,7 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
         .iter()
         .filter_map(|it| reserve(it, cluster))
         .collect();
+    found.extend(members.iter().filter_map(full_disk));
     found.extend(members.iter().flat_map(|it| sizes(it, cluster)));
     let largest = members
         .iter()
@@ -36,6 +37,17 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
     found.extend(disks(members));
     found.extend(archives(members));
     found
+}
+
+/// The member still serves from memory, so nothing else shows this.
+fn full_disk(member: &Examined<'_>) -> Option<Finding> {
+    (member.metrics?.sum("varve_backend_commits_deferred")? >= 1.0).then(|| {
+        Finding::bad(
+            format!("The disk of member {} is full", member.name()),
+            "It cannot commit to its database, and stops once its WAL is full too.",
+        )
+        .step("Free space outside its data directory. See 'A full disk' in the guide.")
+    })
 }
 
 /// Near its quota, a Varve member rejects writes without raising an alarm.

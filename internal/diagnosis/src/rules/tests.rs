@@ -359,6 +359,20 @@ fn a_grpc_proxy_is_not_a_healthy_cluster_of_one() {
 }
 
 #[test]
+fn a_full_disk_is_a_fault() {
+    for deferred in [0, 1] {
+        let mut answers = three();
+        let metrics = format!("varve_backend_commits_deferred {deferred}\n");
+        answers[1].metrics = Some(Metrics::parse(&metrics));
+        let found = diagnose(&examine(&answers), None);
+        let full = found
+            .iter()
+            .filter(|it| it.is_bad() && it.what.contains("is full"));
+        assert_eq!(full.count(), deferred);
+    }
+}
+
+#[test]
 fn each_members_program_is_named() {
     let etcd = "etcd_server_version{server_version=\"3.6.17\"} 1\n";
     let mut answers = three();
