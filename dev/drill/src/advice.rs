@@ -116,7 +116,7 @@ impl Advice {
             .any(names);
         let (prose, command) = message
             .split_once("Next command: ")
-            .or_else(|| message.split_once("Only if every member has lost its data: "))
+            .or_else(|| message.split_once("Next command, only if no other member has data: "))
             .unwrap_or((message, ""));
         let words: Vec<_> = prose.split_whitespace().collect();
         let mut advice = Self {
@@ -149,7 +149,8 @@ impl Advice {
                 );
             }
         }
-        let command = if starts_over {
+        let command = if starts_over || message.contains("Without a snapshot, restore the database")
+        {
             RESTORE_DATABASE
         } else {
             command

@@ -20,6 +20,10 @@ impl Advice {
             Some(flag) if flag.starts_with("--") => {
                 format!("{}. {}", self.text, enable(&flag, member))
             }
+            Some(command) if self.remedy.is_some_and(Remedy::ignores_members) => format!(
+                "{}. Next command, only if no other member has data: {command}",
+                self.text
+            ),
             Some(command) => format!("{}. Next command: {command}", self.text),
         }
     }
@@ -72,6 +76,10 @@ macro_rules! say {
     (other_history) => {
         "the cluster was restored or forced without this member, or this directory is a copy. To use the other members' data, "
     };
+    (no_files) => {
+        "this member's WAL and database are both unusable, so its membership is unknown. If a volume is not mounted, mount it. \
+         If the cluster has other members, start them, and replace this one. Otherwise, keep the data directory, and "
+    };
     (roll_forward) => {
         "roll your newest snapshot (BACKUP) forward with this member's WAL, which keeps the later writes"
     };
@@ -89,11 +97,9 @@ advice! {
             directory, and ", say!(roll_forward);
         WAL_IS_TOO_SHORT => RollForward: "If the member has an archive, pass --from peers. Otherwise, ", say!(roll_forward);
         PEERS_HAVE_DATA => Repair: "Copy the database from the other members instead";
-        SOLE_FILES_ARCHIVED => RestoreArchive: "this member's WAL and database are both unusable, and there is no other member. \
-            If a volume is not mounted, mount it. Otherwise, keep the data directory, and restore the archive, unless you have a \
-            newer snapshot";
-        SOLE_FILES => RestoreBackup: "this member's WAL and database are both unusable, and there is no other member. If a \
-            volume is not mounted, mount it. Otherwise, keep the data directory, and restore your newest snapshot (BACKUP)";
+        SOLE_FILES_ARCHIVED => RestoreArchive: say!(no_files), "restore the archive, unless you have a newer snapshot";
+        SOLE_FILES => RestoreBackup: say!(no_files), "restore your newest snapshot (BACKUP). If part of the WAL is readable, \
+            varveutl restore --snapshot can add its writes";
         RESTORED_DATABASE => MoveAside: "this member was restored, but its database is unusable. Move its files aside and repeat \
             the restore, with the same --wal-dir as the server. If the restore warns of a record, or this error returns, the \
             backup is corrupt: use another one, or salvage it";
@@ -117,6 +123,9 @@ advice! {
         SOLE_LOG => RestoreDatabase: "this member's WAL is corrupt or incomplete, and no other member can replace it. If the WAL \
             is on another volume, mount it and start again. Otherwise, keep the data directory and restore its database, which \
             lacks the v2 keys and the writes after its last commit";
+        WAL_IS_AHEAD => RollForwardToDamage: "this member's WAL is corrupt, but its readable part has later writes than the \
+            database. Keep the data directory, and roll your newest snapshot (BACKUP) forward: the command stops at the \
+            corruption, and prints the --to-index to add. Without a snapshot, restore the database";
     }
     "Replace a failed member" {
         REJOIN => Rejoin: "this member has lost Raft entries, so it must not vote under its current ID. The other members have \
@@ -205,9 +214,7 @@ advice! {
             --join. If the membership has changed on purpose, update --initial-cluster";
     }
     "Restore from the archive" {
-        FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. If the cluster had other members, \
-            start them, and do not restore this one. Otherwise, restore the archive";
-        OTHERS_MAY_HAVE_DATA: "If this member's volume is not mounted, mount it. The other members can have writes that the \
+        FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. Other members can have writes that the \
             archive lacks, so start them first. Once they have a quorum, remove this member (varvectl member remove), and start \
             it with --join. If they cannot get one but one of them is intact, start that one with --force-new-cluster";
         ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and no other member can replace it. If \

@@ -40,6 +40,8 @@ pub enum Remedy {
     FreeSpace,
     /// Loses the other members, and the writes that only they have.
     ForceNewCluster,
+    /// Loses the v2 keys, and the writes after the WAL's corruption.
+    RollForwardToDamage,
     /// Loses the v2 keys, and the writes after the database's last commit.
     RestoreDatabase,
     /// Loses the writes that were not archived.
@@ -88,6 +90,11 @@ impl Remedy {
     /// The command of a remedy that needs to know nothing about a member.
     pub fn for_cluster(self) -> String {
         self.command(&Subject::default())
+    }
+
+    /// Whether it creates a cluster without reading the member's own files, which would show whether it has peers.
+    pub fn ignores_members(self) -> bool {
+        matches!(self, Self::RestoreArchive | Self::RestoreBackup)
     }
 
     /// One line for a shell, or a boolean flag to add to the member's own.
@@ -139,6 +146,10 @@ impl Remedy {
             // The only voter would have committed its whole WAL at its next start.
             Self::RollForward => format!(
                 "varveutl restore --snapshot BACKUP --ignore-database --include-uncommitted {new} {data}{}",
+                wal("--source-wal-dir")
+            ),
+            Self::RollForwardToDamage => format!(
+                "varveutl restore --snapshot BACKUP --ignore-database {bump} {new} {data}{}",
                 wal("--source-wal-dir")
             ),
             Self::FreeSpace => "varvectl alarm disarm --compact".to_owned(),

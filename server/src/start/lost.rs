@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
 use varve_state::database::Database;
-use varve_state::directory::advice::{self, Advice, REVISION_BUMP, Remedy, Subject, restore_flags};
+use varve_state::directory::advice::{self, Advice, REVISION_BUMP, Subject, restore_flags};
 use varve_state::directory::evidence::Files;
 use varve_state::directory::shell;
 use varve_state::{
@@ -67,8 +67,8 @@ impl Timelines {
         }
     }
 
-    /// The error of a member that must neither start empty nor restore by itself. `has_peers` is what its flags say.
-    pub(super) fn refusal(&self, config: &Config, has_peers: bool) -> StartError {
+    /// The error of a member that must neither start empty nor restore by itself.
+    pub(super) fn refusal(&self, config: &Config) -> StartError {
         let mut histories = self.archive.histories();
         histories.retain(|history| history.superseded_by.is_none());
         let described: Vec<_> = histories.iter().map(ToString::to_string).collect();
@@ -85,19 +85,13 @@ impl Timelines {
             cause += ". Choose one of these timelines as NAME";
             "NAME"
         };
-        let mut timelines = histories.iter().flat_map(|history| &history.timelines);
-        let advice = if has_peers || timelines.any(|timeline| timeline.member != config.name) {
-            advice::OTHERS_MAY_HAVE_DATA
-        } else {
-            advice::FROM_ARCHIVE
-        };
-        refuse(&cause, &advise(advice, config, name, None))
+        refuse(&cause, &advise(advice::FROM_ARCHIVE, config, name, None))
     }
 
     /// Restores the member's own timeline into its empty directory.
     pub(super) fn restore(&self, config: &Config, files: &Files) -> Result<(), StartError> {
         let (Files { fs, dir, .. }, url) = (files, self.url.as_str());
-        let (history, identity) = self.own().ok_or_else(|| self.refusal(config, false))?;
+        let (history, identity) = self.own().ok_or_else(|| self.refusal(config))?;
         for path in [&dir.snap, &dir.wal, &dir.member()] {
             let cause = match remove_if_empty(fs, path) {
                 Ok(true) => continue,
@@ -167,11 +161,16 @@ fn identify(config: &Config) -> (Option<Identity>, Writer) {
     (identity, Writer::new(0, id, name, token))
 }
 
-/// For the only member, whose WAL is lost. Its database has the entries up to `index`, and a full disk can leave that far
-/// behind the archive.
-pub(super) fn newest_source(config: &Config, index: u64) -> Advice {
+/// For the only member, whose WAL is unusable. Its database and the WAL's readable part end at these indexes. A full disk can
+/// leave the database far behind.
+pub(super) fn newest_source(config: &Config, database: u64, wal: u64) -> Advice {
+    let (index, local) = if wal > database {
+        (wal, advice::WAL_IS_AHEAD)
+    } else {
+        (database, advice::SOLE_LOG)
+    };
     let Some(url) = config.archive.as_ref().map(|archive| &archive.url) else {
-        return advice::SOLE_LOG;
+        return local;
     };
     let read = || Archive::read(Repository::for_reading(url)?.with_keys(config.archive_keys()?));
     let Ok(archive) = read() else {
@@ -184,7 +183,7 @@ pub(super) fn newest_source(config: &Config, index: u64) -> Advice {
     match archive.ownership(&identify(config).1, &archive) {
         Ownership::Own(name) if newer.iter().any(|it| it.name == name) => advice::ARCHIVE_IS_NEWER,
         Ownership::Unclear { .. } if !newer.is_empty() => advice::ARCHIVE_MAY_BE_NEWER,
-        _ => advice::SOLE_LOG,
+        _ => local,
     }
 }
 
@@ -237,7 +236,7 @@ fn remove_if_empty(fs: &DynFs, path: &std::path::Path) -> std::io::Result<bool> 
 /// Recommends `index` as the target, because a revision would omit later changes to users, leases and v2 keys.
 fn after_failure(config: &Config, history: &str, index: u64, error: &ReplayError) -> String {
     let advice = match error {
-        ReplayError::NotAlone { .. } => advice::OTHERS_MAY_HAVE_DATA,
+        ReplayError::NotAlone { .. } => advice::FROM_ARCHIVE,
         ReplayError::NotReached { .. } => advice::FROM_EARLIER_POINT,
         _ => return "Otherwise, fix the cause and restart the member; varveutl archive list shows the recovery points.".to_owned(),
     };
@@ -261,15 +260,8 @@ fn advise(advice: Advice, config: &Config, history: &str, index: Option<u64>) ->
         ],
         Some(&config.initial_cluster_token),
     );
-    let member = Subject {
+    advice.for_member(&Subject {
         restore_flags: format!("{point} {member}"),
         ..config.subject()
-    };
-    let text = advice.for_member(&member);
-    if advice != advice::OTHERS_MAY_HAVE_DATA {
-        return text;
-    }
-    // Not the next command: only the operator can know that the others are lost, and not just down.
-    let restore = Remedy::RestoreArchive.command(&member);
-    format!("{text}. Only if every member has lost its data: {restore}")
+    })
 }

@@ -39,7 +39,7 @@ impl Plain {
         // be able to pose as one.
         let advice = self
             .advice
-            .replacen(". Next command: ", "\n  next command: ", 1);
+            .replacen(". Next command", "\n  next command", 1);
         text + &advice.replacen(". Next flag: ", "\n  next flag: ", 1) + "\n"
     }
 }

@@ -268,7 +268,7 @@ impl Repair<'_> {
             Some(Err(error)) => return error,
             // A running cluster has more than its archive.
             Some(Ok(found)) if !survey.peers_have_quorum() => {
-                return found.refusal(self.config, !case.peers.is_empty());
+                return found.refusal(self.config);
             }
             _ => {}
         }
@@ -277,7 +277,8 @@ impl Repair<'_> {
         }
         let (why, mut advice) = case.explain(reason, survey);
         if advice == advice::SOLE_LOG {
-            advice = lost::newest_source(self.config, case.found.stored.index.unwrap_or(0));
+            let database = case.found.stored.index.unwrap_or(0);
+            advice = lost::newest_source(self.config, database, case.found.commit);
         }
         // The cause of an unpaired database only repeats the reason.
         let cause = case.cause.take().filter(|_| reason != Reason::Unpaired);

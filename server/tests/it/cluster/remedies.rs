@@ -58,6 +58,7 @@ remedies! {
     RollForward => roll_forward,
     FreeSpace => free_space,
     ForceNewCluster => force_new_cluster,
+    RollForwardToDamage => roll_forward_to_damage,
     RestoreDatabase => restore_database,
     RestoreArchive => restore_archive,
     RestoreBackup => restore_backup,
@@ -331,6 +332,36 @@ fn roll_forward(remedy: Remedy) {
     }
 }
 
+fn roll_forward_to_damage(remedy: Remedy) {
+    const MARK: &str = "the corruption is here";
+    let mut group = cluster(1, &[BTREE]);
+    save_backup(&group);
+    group.seats[0].stop();
+    // A full disk leaves the database behind in the same way.
+    let snap = group.seats[0].data_dir.join("member/snap");
+    let stale = group.dir.path().join("stale");
+    copy_dir(&snap, &stale);
+    group.restart(0);
+    for (key, text) in [("later", "x"), ("a", ""), ("b", ""), ("c", MARK), ("d", "")] {
+        group.ctl(&[0], &["put", key, text]);
+    }
+    group.seats[0].stop();
+    std::fs::remove_dir_all(&snap).unwrap();
+    std::fs::rename(&stale, &snap).unwrap();
+    let segment = wal(&group, 0).join("0000000000000000-0000000000000000.wal");
+    let mut bytes = std::fs::read(&segment).unwrap();
+    let at = (bytes.windows(MARK.len())).position(|it| it == MARK.as_bytes());
+    bytes[at.unwrap()] ^= 1;
+    std::fs::write(segment, bytes).unwrap();
+
+    let command = advised(&mut group, 0, remedy);
+    let refusal = run(&group, &command, 1);
+    let (_, rest) = refusal.rsplit_once("--to-index ").unwrap();
+    let index: String = rest.chars().take_while(char::is_ascii_digit).collect();
+    restore_and_start(&mut group, &format!("{command} --to-index {index}"));
+    assert_eq!(value(&group, 0, "later"), "x");
+}
+
 /// The only voter, with a WAL that lacks the key `later`.
 fn with_shortened_wal() -> Group {
     let mut group = cluster(1, &[NOT_STRICT]);
@@ -462,6 +493,9 @@ fn restore_backup(remedy: Remedy) {
     assert!(flip(&wal(&group, 0)) > 0);
     zero(&database(&group));
     let command = advised(&mut group, 0, remedy);
+    // Nothing is left to show whether other members have joined it.
+    let log = group.seats[0].output();
+    assert!(log.contains("only if no other member has data"), "{log}");
     restore_and_start(&mut group, &command);
 }
 
