@@ -1,6 +1,7 @@
 //! Frees the space of a cluster's history, for `alarm disarm --compact`.
 use varve_client::proto::etcdserverpb::{
-    CompactionRequest, DefragmentRequest, MemberListRequest, RangeRequest, StatusRequest,
+    CompactionRequest, DefragmentRequest, MemberListRequest, RangeRequest, ResponseHeader,
+    StatusRequest, StatusResponse,
 };
 use varve_client::{Client, Error};
 use varve_diagnosis::units::signed_size;
@@ -20,10 +21,10 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     let list = checked(client, client.member_list(request).await)?;
     // After that linearizable read, the status includes the operator's latest deletions.
     let status = checked(client, client.status(StatusRequest {}).await)?;
-    let revision = status.header.unwrap_or_default().revision;
+    let header = status.header.unwrap_or_default();
     // Only the operator's endpoints are known to lead to this cluster.
     let patient = patient(context)?;
-    let compaction = Box::pin(compact(&patient, revision));
+    let compaction = Box::pin(compact(&patient, header.revision));
     context.while_reachable(&patient, compaction).await?;
     // From here, an advertised URL may lead nowhere, or to another cluster.
     let mut members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
@@ -34,7 +35,7 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
         .iter()
         .filter(|it| !it.member.client_urls.is_empty())
     {
-        let outcome = match shrink(context, &patient, seen, revision).await {
+        let outcome = match shrink(context, seen, &header).await {
             Ok(outcome) => outcome,
             Err(failure) => {
                 failed.push(seen.member.id);
@@ -71,52 +72,52 @@ async fn compact(client: &Client, revision: i64) -> Result<(), Error> {
     }
 }
 
-/// Finds a URL at which a voter has applied the compaction, so that repeating it there loses nothing. The IDs are no proof,
-/// because separate clusters with the default flags have the same ones.
-async fn locate(
-    context: &Context,
-    patient: &Client,
-    seen: &Seen,
-    revision: i64,
-) -> Result<Client, Failure> {
-    for url in std::iter::once(&seen.url).chain(&context.global.endpoints) {
+/// Finds a URL of the member, and its status. A voter there must have applied the compaction, so that repeating it loses
+/// nothing. The IDs alone are no proof, because separate clusters with the default flags have the same ones.
+async fn locate<'a>(
+    context: &'a Context,
+    seen: &'a Seen,
+    cluster: &ResponseHeader,
+) -> Result<(&'a str, StatusResponse), Failure> {
+    let surveyed = seen.status.is_ok().then_some(&seen.url);
+    for url in surveyed.into_iter().chain(&context.global.endpoints) {
         let probe = context.client()?.at(url)?;
-        let status = probe.status(StatusRequest {}).await;
-        let header = status.ok().and_then(|status| status.header);
+        let Ok(status) = probe.status(StatusRequest {}).await else {
+            continue;
+        };
+        let ids = status.header.map(|it| (it.cluster_id, it.member_id));
         let read = RangeRequest {
             key: vec![0].into(),
-            revision: revision - 1,
+            revision: cluster.revision - 1,
             ..RangeRequest::default()
         };
-        if header.is_some_and(|it| it.member_id == seen.member.id)
-            && (revision <= 1 || probe.range(read).await.is_err_and(|it| is_compacted(&it)))
+        let needs_proof = !seen.member.is_learner && cluster.revision > 1;
+        if ids == Some((cluster.cluster_id, seen.member.id))
+            && (!needs_proof || probe.range(read).await.is_err_and(|it| is_compacted(&it)))
         {
-            return Ok(patient.at(url)?);
+            return Ok((url, status));
         }
     }
-    let text = format!(
-        "the server at {} has not applied the compaction, and may belong to another cluster; add this member to --endpoints",
-        seen.url
-    );
+    let text = seen.status.as_ref().err().cloned().unwrap_or_else(|| {
+        format!(
+            "the server at {} has not applied the compaction, and may belong to another cluster; add this member to --endpoints",
+            seen.url
+        )
+    });
     Err(Failure::new(Exit::Error, text))
 }
 
-/// Describes what was done.
+/// Describes what was done. `cluster` has the revision of the compaction.
 async fn shrink(
     context: &Context,
-    patient: &Client,
     seen: &Seen,
-    revision: i64,
+    cluster: &ResponseHeader,
 ) -> Result<String, Failure> {
     let fail = |text: String| Failure::new(Exit::Error, text);
-    let before = seen.status.as_ref().map_err(|why| fail(why.clone()))?;
-    // A learner rejects compactions and linearizable reads, and gets the compaction from the log.
-    let client = if seen.member.is_learner {
-        patient.at(&seen.url)?
-    } else {
-        locate(context, patient, seen, revision).await?
-    };
+    let (url, before) = locate(context, seen, cluster).await?;
+    let (client, revision) = (patient(context)?.at(url)?, cluster.revision);
     let work = async {
+        // A learner rejects the request, and gets the compaction from the log.
         if !seen.member.is_learner {
             compact(&client, revision).await?;
         }
