@@ -218,7 +218,7 @@ fn start(run: Run) -> ExitCode {
     for warning in &warnings {
         match warning {
             Warning::FromFile { ignored, .. } if is_plain && !ignored.is_empty() => {
-                tracing::warn!("{warning}")
+                tracing::warn!("{warning}");
             }
             _ => warn(warning),
         }
