@@ -6,9 +6,6 @@ use varve_settings::syntax::Kind;
 
 use super::*;
 
-/// Settings that never change the configuration.
-const WITHOUT_EFFECT: [&str; 1] = ["logger"];
-
 /// Returns a valid value other than the default.
 fn sample(setting: &Declaration) -> &'static str {
     match (setting.name.as_str(), setting.kind) {
@@ -189,11 +186,7 @@ fn every_setting_has_the_same_effect_from_every_source() {
         }
         results.dedup();
         assert!(matches!(results[..], [Ok(_)]), "{name}: {results:#?}");
-        assert_eq!(
-            results[0] == from_flags(&others),
-            WITHOUT_EFFECT.contains(&name),
-            "{name}"
-        );
+        assert_ne!(results[0], from_flags(&others), "{name}");
         assert!(
             !setting.is_varve_only || setting.has_flag && setting.key.is_some(),
             "{name}"
