@@ -72,6 +72,17 @@ async fn compact(client: &Client, revision: i64) -> Result<(), Error> {
     }
 }
 
+/// Whether `revision` is the oldest one that the server still has.
+async fn begins_at(client: &Client, revision: i64) -> bool {
+    let read = |revision| RangeRequest {
+        key: vec![0].into(),
+        revision,
+        ..RangeRequest::default()
+    };
+    let earlier = client.range(read(revision - 1)).await;
+    earlier.is_err_and(|it| is_compacted(&it)) && client.range(read(revision)).await.is_ok()
+}
+
 /// Finds a URL of the member, and its status. A voter there must have applied the compaction, so that repeating it loses
 /// nothing. The IDs alone are no proof, because separate clusters with the default flags have the same ones.
 async fn locate<'a>(
@@ -80,20 +91,15 @@ async fn locate<'a>(
     cluster: &ResponseHeader,
 ) -> Result<(&'a str, StatusResponse), Failure> {
     let surveyed = seen.status.is_ok().then_some(&seen.url);
-    for url in surveyed.into_iter().chain(&context.global.endpoints) {
+    for url in context.global.endpoints.iter().chain(surveyed) {
         let probe = context.client()?.at(url)?;
         let Ok(status) = probe.status(StatusRequest {}).await else {
             continue;
         };
         let ids = status.header.map(|it| (it.cluster_id, it.member_id));
-        let read = RangeRequest {
-            key: vec![0].into(),
-            revision: cluster.revision - 1,
-            ..RangeRequest::default()
-        };
         let needs_proof = !seen.member.is_learner && cluster.revision > 1;
         if ids == Some((cluster.cluster_id, seen.member.id))
-            && (!needs_proof || probe.range(read).await.is_err_and(|it| is_compacted(&it)))
+            && (!needs_proof || begins_at(&probe, cluster.revision).await)
         {
             return Ok((url, status));
         }
@@ -155,6 +161,11 @@ async fn shrink(
             Ok(text)
         };
     };
+    if after.header.is_none_or(|it| it.member_id != seen.member.id) {
+        return Err(fail(format!(
+            "{url} leads to several members; pass each member's own endpoint"
+        )));
+    }
     let size = signed_size(after.db_size);
     if exceeds_quota(after.db_size) {
         return Err(fail(format!(

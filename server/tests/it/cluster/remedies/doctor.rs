@@ -203,6 +203,18 @@ fn free_space_beside_another_cluster(has_same_ids: bool) {
     run(&group, &format!("{command} --endpoints {url}"), 0);
     assert!(put_large(&group));
     other.ctl(&[0], &["get", "account", "--rev=2"]);
+
+    // A later compaction of the other cluster is no proof either.
+    assert!(!(0..1000).all(|_| put_large(&group)));
+    other.ctl(&[0], &["alarm", "disarm"]);
+    other.ctl(&[0], &["compaction", "current", "--physical"]);
+    other.ctl(&[0], &["defrag"]);
+    while revision(&other) <= revision(&group) {
+        other.ctl(&[0], &["put", "later", "x"]);
+    }
+    other.ctl(&[0], &["compaction", "current"]);
+    run(&group, &format!("{command} --endpoints {url}"), 0);
+    assert!(put_large(&group));
 }
 
 #[test]
