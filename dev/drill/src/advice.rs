@@ -149,8 +149,7 @@ impl Advice {
                 );
             }
         }
-        let command = if starts_over || message.contains("Without a snapshot, restore the database")
-        {
+        let command = if starts_over || message.contains("prints the --to-index to add") {
             RESTORE_DATABASE
         } else {
             command

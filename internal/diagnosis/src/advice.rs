@@ -120,12 +120,12 @@ advice! {
             directory, and start the member again: it checks its WAL against its peers, and prints the next step";
         DIRECTORY_LOST: "if the directory was moved or a volume was unmounted, put it back. Then start the member again: it \
             checks its files, and prints the next step";
-        SOLE_LOG => RestoreDatabase: "this member's WAL is corrupt or incomplete, and no other member can replace it. If the WAL \
+        SOLE_LOG => RestoreDatabase: "this member's WAL is corrupt or incomplete, and its database lists no other member. If the WAL \
             is on another volume, mount it and start again. Otherwise, keep the data directory and restore its database, which \
             lacks the v2 keys and the writes after its last commit";
         WAL_IS_AHEAD => RollForwardToDamage: "this member's WAL is corrupt, but its readable part has later writes than the \
-            database. Keep the data directory, and roll your newest snapshot (BACKUP) forward: the command stops at the \
-            corruption, and prints the --to-index to add. Without a snapshot, restore the database";
+            database. Unless you have a newer snapshot, keep the data directory, and roll the database forward: the command \
+            stops at the corruption, and prints the --to-index to add";
     }
     "Replace a failed member" {
         REJOIN => Rejoin: "this member has lost Raft entries, so it must not vote under its current ID. The other members have \
@@ -217,7 +217,7 @@ advice! {
         FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. Other members can have writes that the \
             archive lacks, so start them first. Once they have a quorum, remove this member (varvectl member remove), and start \
             it with --join. If they cannot get one but one of them is intact, start that one with --force-new-cluster";
-        ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and no other member can replace it. If \
+        ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and its database lists no other member. If \
             the WAL is on another volume, mount it and start again. Otherwise, keep the data directory and restore the archive, \
             which has later writes than the database";
         ARCHIVE_MAY_BE_NEWER: "this member's WAL is corrupt or incomplete, and its archive is unreadable or has several \

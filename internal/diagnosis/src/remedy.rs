@@ -92,9 +92,15 @@ impl Remedy {
         self.command(&Subject::default())
     }
 
-    /// Whether it creates a cluster without reading the member's own files, which would show whether it has peers.
+    /// Whether it creates a cluster without the member's complete WAL, which alone shows whether others have joined.
     pub fn ignores_members(self) -> bool {
-        matches!(self, Self::RestoreArchive | Self::RestoreBackup)
+        matches!(
+            self,
+            Self::RollForwardToDamage
+                | Self::RestoreDatabase
+                | Self::RestoreArchive
+                | Self::RestoreBackup
+        )
     }
 
     /// One line for a shell, or a boolean flag to add to the member's own.
@@ -149,7 +155,7 @@ impl Remedy {
                 wal("--source-wal-dir")
             ),
             Self::RollForwardToDamage => format!(
-                "varveutl restore --snapshot BACKUP --ignore-database {bump} {new} {data}{}",
+                "varveutl restore --snapshot {data} --skip-hash-check --ignore-database --include-uncommitted {bump} {new} {data}{}",
                 wal("--source-wal-dir")
             ),
             Self::FreeSpace => "varvectl alarm disarm --compact".to_owned(),

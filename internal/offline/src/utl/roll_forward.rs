@@ -32,7 +32,11 @@ pub(super) fn run(
     ensure!(
         is_complete || target != Target::Latest,
         "the WAL is readable up to index {0} only; pass --to-index {0} to go without the later entries",
-        log.commit()
+        if args.include_uncommitted {
+            log.outline.last_index()
+        } else {
+            log.commit()
+        }
     );
     if let Some(database) = &database {
         log.confirm(database.index, database.term);

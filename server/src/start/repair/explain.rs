@@ -278,7 +278,7 @@ impl Repair<'_> {
         let (why, mut advice) = case.explain(reason, survey);
         if advice == advice::SOLE_LOG {
             let database = case.found.stored.index.unwrap_or(0);
-            advice = lost::newest_source(self.config, database, case.found.commit);
+            advice = lost::newest_source(self.config, database, case.found.scan.last_index());
         }
         // The cause of an unpaired database only repeats the reason.
         let cause = case.cause.take().filter(|_| reason != Reason::Unpaired);

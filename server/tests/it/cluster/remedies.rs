@@ -335,14 +335,13 @@ fn roll_forward(remedy: Remedy) {
 fn roll_forward_to_damage(remedy: Remedy) {
     const MARK: &str = "the corruption is here";
     let mut group = cluster(1, &[BTREE]);
-    save_backup(&group);
     group.seats[0].stop();
     // A full disk leaves the database behind in the same way.
     let snap = group.seats[0].data_dir.join("member/snap");
     let stale = group.dir.path().join("stale");
     copy_dir(&snap, &stale);
     group.restart(0);
-    for (key, text) in [("later", "x"), ("a", ""), ("b", ""), ("c", MARK), ("d", "")] {
+    for (key, text) in [("later", "x"), ("c", MARK), ("d", "")] {
         group.ctl(&[0], &["put", key, text]);
     }
     group.seats[0].stop();
