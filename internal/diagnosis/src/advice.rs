@@ -122,10 +122,11 @@ advice! {
             checks its files, and prints the next step";
         SOLE_LOG => RestoreDatabase: "this member's WAL is corrupt or incomplete, and its database lists no other member. If the WAL \
             is on another volume, mount it and start again. Otherwise, keep the data directory and restore its database, which \
-            lacks the v2 keys and the writes after its last commit";
+            lacks the v2 keys and the writes after its last commit. etcd-dump-wal --skip-corrupt lists those that are readable";
         WAL_IS_AHEAD => RollForwardToDamage: "this member's WAL is corrupt, but its readable part has later writes than the \
             database. Unless you have a newer snapshot, keep the data directory, and roll the database forward: the command \
-            stops at the corruption, and prints the --to-index to add";
+            stops at the corruption, and prints the --to-index to add. If it finds no proof that the two belong together, \
+            add --allow-unproven";
     }
     "Replace a failed member" {
         REJOIN => Rejoin: "this member has lost Raft entries, so it must not vote under its current ID. The other members have \
@@ -148,7 +149,8 @@ advice! {
     }
     "Recovering from quorum loss" {
         AWAIT_QUORUM: say!(if_unmounted),
-            "The other members have no quorum: keep the data directory, start them, and then start this member again";
+            "The other members have no quorum: keep the data directory, start them, and then start this member again. \
+            If they are all learners, promote one instead (varveutl promote)";
         UNCONFIRMED_BOOTSTRAP: say!(if_unmounted), "The other members have no quorum: start them. With --auto-rejoin, a new \
             cluster needs all of its members, because one that is down could have data. To create an empty cluster without it, \
             start the empty members once with --auto-rejoin=false. If an earlier cluster had these members, first change \
