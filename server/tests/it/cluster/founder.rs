@@ -231,7 +231,7 @@ fn a_founder_does_not_restore_an_archive_from_before_its_cluster_grew() {
     start_founder(&mut group, &[]);
     grow(&mut group, &binary());
     lose_founder(&mut group);
-    assert_refuses(&mut group, &[&flag], "If the cluster is still running");
+    assert_refuses(&mut group, &[&flag], "so start them first");
 }
 
 #[test]
