@@ -231,7 +231,13 @@ fn a_founder_does_not_restore_an_archive_from_before_its_cluster_grew() {
     start_founder(&mut group, &[]);
     grow(&mut group, &binary());
     lose_founder(&mut group);
-    assert_refuses(&mut group, &[&flag], "so start them first");
+    // The advice depends on whether the others have a quorum at that time.
+    assert_refuses(&mut group, &[&flag], "the data directory is empty");
+    let output = group.seats[0].output();
+    assert!(
+        output.contains("Next flag: --auto-rejoin") || output.contains("so start them first"),
+        "{output}"
+    );
 }
 
 #[test]
