@@ -159,9 +159,25 @@ fn a_standbys_operator_is_sent_to_the_promotion() {
     for ctl in [&ctl.user("root"), &ctl] {
         let text = ctl.run(&["doctor", "--command-timeout=2s"]).out;
         assert!(text.contains("\"Promote the standby\""), "{text}");
-        for wrong in ["--force-new-cluster", "Recovering from quorum loss"] {
+        for wrong in [
+            "--force-new-cluster",
+            "Recovering from quorum loss",
+            "Restore a cluster",
+        ] {
             assert!(!text.contains(wrong), "{text}");
         }
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_backup_is_the_last_resort_if_no_member_responds() {
+    let ctl = Ctl::at(&format!("{}:{CLIENT_PORT}", loopback_address()));
+    for ctl in [&ctl.user("root"), &ctl] {
+        let text = ctl.run(&["doctor", "--command-timeout=1s"]).out;
+        let step = "Only if no member has data, follow \"Restore a cluster\"";
+        assert!(text.contains(step), "{text}");
+        assert!(!text.contains("--user"), "{text}");
     }
 }
 
@@ -183,7 +199,7 @@ fn unreachable_client_urls_are_not_a_lost_quorum() {
         doctor.code == Some(1) && doctor.out.contains(unchecked),
         "{doctor:?}"
     );
-    for wrong in ["Quorum lost", "--force-new-cluster", "member remove"] {
+    for wrong in ["Quorum lost", "quorum loss", "member remove"] {
         assert!(!doctor.out.contains(wrong), "{doctor:?}");
     }
     let top = run(at(&servers[..1]), "top");

@@ -227,13 +227,12 @@ fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding
         format!("Quorum lost: {silent} of {count} voting members unreachable"),
         "The cluster cannot accept writes.",
     )
-    .step("Restart the failed members with their data directories.");
+    .step("Restart the failed members with their data directories.")
+    .step("If they are permanently lost but a voter survives, follow \"Recovering from quorum loss\" in the guide on that voter, never on a learner.");
     if members.iter().any(|it| it.member.is_learner) {
-        finding
-            .step("If they are permanently lost but a voter survives, follow \"Recovering from quorum loss\" in the guide on that voter, never on a learner.")
-            .step(PROMOTE_STANDBY)
+        finding.step(PROMOTE_STANDBY)
     } else {
-        finding.step("If they are permanently lost, restart one surviving member with --force-new-cluster, or restore a snapshot.")
+        finding
     }
 }
 

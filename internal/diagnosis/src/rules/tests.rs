@@ -313,6 +313,17 @@ fn disk_latency_is_reported_as_a_bucket_range() {
 }
 
 #[test]
+fn a_survivor_is_not_advised_to_restore_a_backup() {
+    let mut answers = three();
+    for answer in &mut answers[1..] {
+        answer.status = Err(REFUSED);
+    }
+    let steps = found(&answers, &[])[0].steps.join(" ");
+    assert!(steps.contains("Recovering from quorum loss"), "{steps}");
+    assert!(!steps.contains("restore"), "{steps}");
+}
+
+#[test]
 fn a_standby_is_promoted_and_never_forced() {
     for failed in [&[0][..], &[0, 1], &[0, 1, 2]] {
         let mut answers = three();

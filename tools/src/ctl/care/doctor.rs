@@ -289,16 +289,22 @@ async fn report_without_members(
     if has_learner || !has_voter {
         outage = outage.step(PROMOTE_STANDBY);
     }
+    let has_response = has_voter || has_learner;
+    if !has_response {
+        outage = outage.step("Only if no member has data, follow \"Restore a cluster\" in the guide, with your newest backup or the archive.");
+    }
     report.findings.insert(0, outage);
-    report.add(
-        Finding::note(
-            "The other checks were skipped",
-            format!(
-                "Failed to list members: {}.",
-                failure.message.unwrap_or_default()
-            ),
-        )
-        .step("If authentication is disabled or you have a client certificate, omit --user."),
+    let mut skipped = Finding::note(
+        "The other checks were skipped",
+        format!(
+            "Failed to list members: {}.",
+            failure.message.unwrap_or_default()
+        ),
     );
+    if has_response && !context.global.user.is_empty() {
+        skipped = skipped
+            .step("If authentication is disabled or you have a client certificate, omit --user.");
+    }
+    report.add(skipped);
     report.print(context)
 }
