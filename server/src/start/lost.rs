@@ -173,8 +173,12 @@ pub(super) fn newest_source(config: &Config, database: u64, wal: u64) -> Advice 
         return local;
     };
     let read = || Archive::read(Repository::for_reading(url)?.with_keys(config.archive_keys()?));
-    let Ok(archive) = read() else {
-        return advice::ARCHIVE_MAY_BE_NEWER;
+    let archive = match read() {
+        Ok(archive) => archive,
+        Err(error) => {
+            tracing::warn!(archive = url, %error, "failed to read the archive");
+            return advice::ARCHIVE_MAY_BE_NEWER;
+        }
     };
     let mut newer = archive.histories();
     newer.retain(|history| {

@@ -4,7 +4,7 @@ use varve_state::directory::advice::Remedy;
 use super::{ALL, BTREE, advised, cluster, restore_and_start, wal};
 use crate::cluster::group::{Group, wait_for};
 use crate::cluster::operator::{copy_dir, value, wait_logged};
-use crate::cluster::repair::flip;
+use crate::cluster::repair::{failed_start, flip};
 use crate::harness::scratch;
 
 fn archived(members: usize) -> (Group, tempfile::TempDir) {
@@ -73,4 +73,15 @@ fn the_only_member_restores_the_newer_of_its_database_and_its_archive() {
     let command = advised(&mut group, 0, Remedy::RestoreArchive);
     restore_and_start(&mut group, &command);
     assert_eq!(value(&group, 0, "later"), "x");
+}
+
+#[test]
+fn an_unreadable_archive_is_reported_with_its_cause() {
+    let (mut group, archive) = archived(1);
+    group.seats[0].stop();
+    assert!(flip(&wal(&group, 0)) > 0);
+    archive.close().unwrap();
+    let log = failed_start(&mut group, 0);
+    assert!(log.contains("failed to read the archive"), "{log}");
+    assert!(!log.contains("Next command"), "{log}");
 }
