@@ -11,7 +11,7 @@ use self::doctor::{
 use super::group::{Group, field, wait_for};
 use super::membership::with_unproven_difference;
 use super::operator::{copy_dir, value, wait_logged};
-use super::repair::{VALUE, failed_start, flip};
+use super::repair::{VALUE, assert_serves_the_value, failed_start, flip};
 use crate::harness::{binary, require_varve};
 
 mod archive;
@@ -94,7 +94,7 @@ fn zero(path: &Path) {
 }
 
 fn shell(group: &Group, line: &str) -> Output {
-    let programs = ["varveutl", "varvectl"].map(varve_testkit::program);
+    let programs = ["varveutl", "varvectl", "etcd-dump-wal"].map(varve_testkit::program);
     let (dir, rest) = (
         programs[0].parent().unwrap(),
         std::env::var("PATH").unwrap(),
@@ -282,8 +282,8 @@ fn move_aside(remedy: Remedy) {
     }
 }
 
-/// A member whose WAL cannot rebuild its database, because it began with a restore. `BACKUP` lacks the key `later`.
-fn with_later_write() -> Group {
+/// A member whose WAL cannot rebuild its database, because it began with a restore.
+fn restored() -> Group {
     let mut group = cluster(1, &[BTREE]);
     save_backup(&group);
     group.seats[0].stop();
@@ -304,6 +304,12 @@ fn with_later_write() -> Group {
         0,
     );
     group.restart(0);
+    group
+}
+
+/// A restored member. `BACKUP` lacks its key `later`.
+fn with_later_write() -> Group {
+    let mut group = restored();
     group.ctl(&[0], &["put", "earlier", "x"]);
     save_backup(&group);
     group.ctl(&[0], &["put", "later", "x"]);
@@ -333,8 +339,13 @@ fn roll_forward(remedy: Remedy) {
 }
 
 fn roll_forward_to_damage(remedy: Remedy) {
+    roll_forward_to_damage_of(cluster(1, &[BTREE]), remedy, true);
+    roll_forward_to_damage_of(restored(), remedy, false);
+}
+
+/// The WAL proves that the database is its own only if it has the entry that wrote the newest value.
+fn roll_forward_to_damage_of(mut group: Group, remedy: Remedy, is_proven: bool) {
     const MARK: &str = "the corruption is here";
-    let mut group = cluster(1, &[BTREE]);
     group.seats[0].stop();
     // A full disk leaves the database behind in the same way.
     let snap = group.seats[0].data_dir.join("member/snap");
@@ -357,7 +368,13 @@ fn roll_forward_to_damage(remedy: Remedy) {
     let refusal = run(&group, &command, 1);
     let (_, rest) = refusal.rsplit_once("--to-index ").unwrap();
     let index: String = rest.chars().take_while(char::is_ascii_digit).collect();
-    restore_and_start(&mut group, &format!("{command} --to-index {index}"));
+    let mut command = format!("{command} --to-index {index}");
+    if !is_proven {
+        assert!(group.seats[0].output().contains("add --allow-unproven"));
+        assert!(run(&group, &command, 1).contains("--allow-unproven"));
+        command += " --allow-unproven";
+    }
+    restore_and_start(&mut group, &command);
     assert_eq!(value(&group, 0, "later"), "x");
 }
 
@@ -396,13 +413,38 @@ fn force_new_cluster(remedy: Remedy) {
 fn restore_database(remedy: Remedy) {
     for engine in [BTREE, LSM] {
         let mut group = cluster(1, &[engine]);
+        group.ctl(&[0], &["put", "later", "x"]);
         let last = revision(&group);
         group.seats[0].stop();
         assert!(flip(&wal(&group, 0)) > 0);
         let command = advised(&mut group, 0, remedy);
+        let dump = "etcd-dump-wal --skip-corrupt";
+        assert!(group.seats[0].output().contains(dump));
+        assert!(run(&group, &format!("{dump} wal*0"), 1).contains("later"));
         restore_and_start(&mut group, &command);
         assert!(revision(&group) > last);
     }
+}
+
+#[test]
+fn the_only_voter_with_a_corrupt_wal_is_advised_to_promote_its_learner() {
+    let mut group = cluster(1, &[BTREE]);
+    let learner = group.add_seat(binary());
+    let urls = format!("--peer-urls={}", group.seats[learner].peer_url());
+    group.ctl_at_last(&[0], &["member", "add", "m1", "--learner", &urls]);
+    group.start(learner, &[0, learner], "existing");
+    assert_serves_the_value(&group, learner);
+    group.seats[0].stop();
+    assert!(flip(&wal(&group, 0)) > 0);
+    group.start(0, &[0], "new");
+    wait_logged(&group, 0, "promote one instead (varveutl promote)");
+    group.seats[0].kill();
+
+    group.seats[learner].stop();
+    run(&group, "varveutl promote m1 --data-dir promoted", 0);
+    group.seats[learner].data_dir = group.dir.path().join("promoted");
+    group.restart(learner);
+    assert_eq!(value(&group, learner, "account"), VALUE);
 }
 
 fn restore_archive(remedy: Remedy) {
