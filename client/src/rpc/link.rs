@@ -1,4 +1,5 @@
 //! One endpoint and the connection to it.
+use std::io::ErrorKind;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -35,6 +36,8 @@ struct Rest {
     since: Instant,
     length: Duration,
     failure: Failure,
+    /// Whether a server accepted the connection, and the handshake failed.
+    is_handshake: bool,
 }
 
 impl Link {
@@ -68,6 +71,13 @@ impl Link {
         let rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
         rest.as_ref()
             .is_none_or(|rest| rest.since.elapsed() >= rest.length)
+    }
+
+    /// The failure of the last dial, if that reached a server.
+    pub(crate) fn handshake_failure(&self) -> Option<Failure> {
+        let rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
+        let rest = rest.as_ref().filter(|rest| rest.is_handshake)?;
+        Some(rest.failure.clone())
     }
 
     pub(crate) fn is_dialing(&self) -> bool {
@@ -124,6 +134,10 @@ impl Link {
                     since: Instant::now(),
                     length: rest.as_ref().map_or(FIRST_REST, doubled),
                     failure: failure.clone(),
+                    is_handshake: matches!(
+                        error.kind(),
+                        ErrorKind::InvalidData | ErrorKind::ConnectionReset
+                    ),
                 });
                 Err(failure)
             }

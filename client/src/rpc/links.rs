@@ -109,7 +109,9 @@ impl Links {
                 dials.push(dial(Arc::clone(other), dialer));
             }
             if let Some(failure) = failure.filter(|_| dials.is_empty()) {
-                return Err(failure);
+                // A member that is down must not hide that another one rejects a certificate.
+                let handshake = links.iter().find_map(|link| link.handshake_failure());
+                return Err(handshake.unwrap_or(failure));
             }
         }
     }

@@ -64,3 +64,23 @@ async fn concurrent_calls_share_a_failed_dial() {
         .collect();
     assert!(failures.iter().all(|f| *f == failures[0]), "{failures:?}");
 }
+
+#[tokio::test]
+async fn a_failed_handshake_is_reported_before_an_endpoint_that_is_down() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        loop {
+            drop(listener.accept().await.unwrap());
+        }
+    });
+    let dir = tempfile::tempdir().unwrap();
+    let down = format!("unix://{}/missing", dir.path().display());
+    let dialer = std::sync::Arc::new(Dialer::new(&Config::new([&address])).unwrap());
+    let links = Links::new(endpoints(&[&address, &down]), &dialer);
+    // Each endpoint gets a turn.
+    for _ in 0..3 {
+        let status = links.connection(&dialer).await.unwrap_err().status;
+        assert!(status.message.contains("HTTP/2 handshake"), "{status}");
+    }
+}
