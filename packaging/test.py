@@ -262,6 +262,20 @@ class Packages(unittest.TestCase):
         status = host.call("varveutl", "snapshot", "status", saved[-2], "-w", "fields")
         self.assertIn('"Keys" : 1', status.stdout)
 
+    def test_backups_of_an_emptied_cluster_do_not_displace_the_good_ones(self) -> None:
+        host = self.backup_host()
+        with host.serving():
+            self.assertEqual(host.call("varvectl", "put", "later", "value").returncode, 0)
+            good = Path(find(r"^saved and verified (.*)", host.back_up().stdout))
+        (host.root / "a.etcd").rename(host.root / "lost")
+        with host.serving():
+            for _ in range(2):
+                result = host.back_up(VARVE_BACKUP_KEEP="1")
+                self.assertEqual(result.returncode, 1)
+                self.assertIn(f"kept {good}:", result.stderr)
+        self.assertTrue(good.exists())
+        self.assertEqual(len(list(host.backups.glob("*.db"))), 2)
+
     def test_a_failed_backup_changes_nothing(self) -> None:
         host = self.backup_host()
         # This varvectl corrupts the file after it has saved it.
