@@ -63,7 +63,8 @@ struct Row {
 /// Keys that a role may read.
 struct Range {
     text: Markup,
-    link: String,
+    /// The pages show one key or a prefix, so other ranges have no link.
+    link: Option<String>,
 }
 
 /// What stands between the parts of a key.
@@ -205,7 +206,7 @@ fn row(
 
 fn range(start: &Bytes, end: &Bytes, separator: Separator, contains: &[u8]) -> Range {
     if end.is_empty() {
-        let link = format!("key?key={}", parameter(start));
+        let link = Some(format!("key?key={}", parameter(start)));
         return Range {
             text: key(start),
             link,
@@ -217,7 +218,7 @@ fn range(start: &Bytes, end: &Bytes, separator: Separator, contains: &[u8]) -> R
     } else {
         key(&[&start[..], b" .. ", end].concat())
     };
-    let link = search_link(start, separator, contains);
+    let link = is_prefix.then(|| search_link(start, separator, contains));
     Range { text, link }
 }
 

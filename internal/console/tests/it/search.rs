@@ -1,5 +1,6 @@
 //! The search for keys by substring.
-use varve_client::proto::etcdserverpb::TxnRequest;
+use varve_client::proto::authpb::Permission;
+use varve_client::proto::etcdserverpb::{AuthRoleGrantPermissionRequest, TxnRequest};
 use varve_client::{Operation as _, put};
 
 use crate::data::{ask_for_users, fill};
@@ -99,6 +100,16 @@ async fn a_user_searches_only_readable_ranges() {
     fill(&server.client(), 0).await;
     server.client().put("secret/motd", "").await.unwrap();
     ask_for_users(&server.client()).await;
+    let request = AuthRoleGrantPermissionRequest {
+        name: "alice".to_owned(),
+        perm: Some(Permission {
+            key: "m0".into(),
+            range_end: "m9".into(),
+            ..Permission::default()
+        }),
+    };
+    let root = server.client_as("root");
+    root.role_grant_permission(request).await.unwrap();
     let anonymous = Visitor::new(&server.address)
         .get("keys?contains=motd")
         .await;
@@ -109,5 +120,7 @@ async fn a_user_searches_only_readable_ranges() {
     let page = alice.get("keys?contains=motd").await;
     assert!(page.has("did not run") && page.has(readable), "{page:?}");
     assert!(!page.has("secret") && !page.has(NOT_FOUND), "{page:?}");
+    // A search of the prefix m0 would miss most of that range.
+    assert!(page.has("m0 .. m9") && !page.has("prefix=m0"), "{page:?}");
     assert_eq!(search(&mut alice, readable).await.1, ["app/motd"]);
 }
