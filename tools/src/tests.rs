@@ -265,3 +265,16 @@ fn every_unused_flag_exists() {
         }
     }
 }
+
+/// clap drops a `requires` whose target conflicts with a given flag.
+#[test]
+fn a_flag_of_another_source_is_rejected() {
+    for line in [
+        "varvectl undo k --archive URL --base FILE",
+        "varvectl undo k --at-time -1m --unconfirmed",
+        "varvectl undo k --from FILE --timeline NAME",
+    ] {
+        let kind = matches(line).unwrap_err().kind();
+        assert_eq!(kind, clap::error::ErrorKind::ArgumentConflict, "{line}");
+    }
+}

@@ -231,6 +231,14 @@ fn a_wal_can_be_passed_in_any_form() {
         let Run { code, err, .. } = run_in(dir, "varveutl", &[&restore, sources].concat());
         assert!(code == Some(1) && err.contains(cause), "{sources:?}: {err}");
     }
+    for extra in ["backup.db", "--skip-hash-check", "--allow-unproven"] {
+        let args = ["restore", "--from=file:///none", "--data-dir=none", extra];
+        let Run { code, err, .. } = run_in(dir, "varveutl", &args);
+        assert!(
+            code == Some(1) && err.contains("cannot be used with"),
+            "{extra}: {err}"
+        );
+    }
     assert!(!dir.join("none/member").exists());
 }
 

@@ -87,7 +87,8 @@ pub struct Cli {
     deleted: bool,
 
     /// With --deleted, print the Kubernetes objects as manifests for `kubectl apply`
-    #[arg(long, short, value_name = "FORMAT", requires = "deleted", conflicts_with_all = ["decode", "json", "outcomes"])]
+    #[arg(long, short, value_name = "FORMAT", requires = "deleted", conflicts_with_all = ["decode", "json", "outcomes",
+        "raw", "stat", "verify", "stream_decoder", "members", "entry_type", "request_type"])]
     pub(super) output: Option<ManifestFormat>,
 
     /// Snapshot to replay from, if the WAL no longer starts at the cluster's creation. With --deleted,

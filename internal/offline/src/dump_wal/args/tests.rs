@@ -28,6 +28,7 @@ fn what_makes_no_sense_together_is_refused() {
         "x d --outcomes --deleted",
         "x d --base backup.db",
         "x d --allow-unproven",
+        "x d --stat -o yaml",
         "x d --json --stream-decoder cat",
         "x --wal-dir w --start-snap s",
     ] {

@@ -1,15 +1,31 @@
 //! The flags that select a snapshot and a WAL.
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 
 use crate::dump_wal::ReplayFlags;
 
+const ARCHIVE_FLAGS: [&str; 5] = [
+    "from",
+    "archive_key_file",
+    "parallel",
+    "to_time",
+    "timeline",
+];
+
+// clap drops a `requires` whose target conflicts with a given flag, so each of these must conflict with `--from` itself.
 #[derive(Args, Debug)]
+#[command(group = ArgGroup::new("with_wal").multiple(true).conflicts_with_all(ARCHIVE_FLAGS).args([
+    "replay", "sources", "source_wal_dir", "include_uncommitted", "skip_hash_check", "allow_unproven", "ignore_database",
+    "temp_dir"]))]
 pub(crate) struct FromWal {
     /// Snapshot to roll forward with the WAL in SOURCE, instead of restoring from an archive
-    #[arg(id = "replay", long = "snapshot", value_name = "FILE", requires = "sources",
-        conflicts_with_all = ["from", "archive_key_file", "parallel", "to_time", "timeline"])]
+    #[arg(
+        id = "replay",
+        long = "snapshot",
+        value_name = "FILE",
+        requires = "sources"
+    )]
     pub(crate) snapshot: Option<PathBuf>,
     /// A snapshot file to restore, as `snapshot restore` does. With --snapshot: a member's data directory, its WAL
     /// directory, or WAL segments. They are only read

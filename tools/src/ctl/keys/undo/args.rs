@@ -64,24 +64,34 @@ pub(super) struct UndoArgs {
     )]
     pub(super) from: Option<PathBuf>,
     /// WAL directory of the data directory in --from (default member/wal in it).
-    #[arg(long, value_name = "DIR", requires = "from")]
+    #[arg(long, value_name = "DIR", requires = "from", conflicts_with_all = ["archive", "at_time"])]
     pub(super) wal_dir: Option<PathBuf>,
     /// Snapshot to replay the WAL over, if the member has compacted --rev.
-    #[arg(long, value_name = "SNAPSHOT", requires = "from")]
+    #[arg(long, value_name = "SNAPSHOT", requires = "from", conflicts_with_all = ["archive", "at_time"])]
     pub(super) base: Option<PathBuf>,
     /// Also restore values that `etcd-dump-wal --deleted` could not confirm.
-    #[arg(long, requires = "from")]
+    #[arg(long, requires = "from", conflicts_with_all = ["archive", "at_time"])]
     pub(super) unconfirmed: bool,
     /// Read the old state from this archive instead of the server's history. Accepts the URL and
     /// environment variables of `varve --archive`.
     #[arg(long, value_name = "URL", group = "replay")]
     pub(super) archive: Option<String>,
     /// File with the age secret keys of an encrypted archive.
-    #[arg(long, value_name = "FILE", requires = "archive")]
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "archive",
+        conflicts_with = "from"
+    )]
     pub(super) archive_key_file: Option<PathBuf>,
     /// Use the archive history that contains this timeline (see `varveutl archive list`). Required
     /// if several histories fit.
-    #[arg(long, value_name = "NAME", requires = "archive")]
+    #[arg(
+        long,
+        value_name = "NAME",
+        requires = "archive",
+        conflicts_with = "from"
+    )]
     pub(super) timeline: Option<String>,
     #[command(flatten)]
     pub(super) flags: ReplayFlags,
