@@ -137,6 +137,11 @@ fn the_checklist_is_advice_and_follows_what_clients_do() {
     let server = start(builder().flag("auto-compaction-retention", "1h"));
     let text = Ctl::at(&endpoint(&server)).run(&DOCTOR).out;
     assert!(text.contains("ok    Compaction: automatic"), "{text}");
+
+    let nanoseconds = builder().flag("auto-compaction-retention", "1h");
+    let server = start(nanoseconds.flag("auto-compaction-mode", "revision"));
+    let text = Ctl::at(&endpoint(&server)).run(&DOCTOR).out;
+    assert!(text.contains("note  Compaction could not be"), "{text}");
 }
 
 #[test]
@@ -171,13 +176,26 @@ fn a_standbys_operator_is_sent_to_the_promotion() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_backup_is_the_last_resort_if_no_member_responds() {
-    let ctl = Ctl::at(&format!("{}:{CLIENT_PORT}", loopback_address()));
-    for ctl in [&ctl.user("root"), &ctl] {
-        let text = ctl.run(&["doctor", "--command-timeout=1s"]).out;
-        let step = "Only if no member has data, follow \"Restore a cluster\"";
-        assert!(text.contains(step), "{text}");
-        assert!(!text.contains("--user"), "{text}");
+fn the_state_is_unknown_if_no_member_responds() {
+    let server = start(builder());
+    let down = format!("{}:{CLIENT_PORT}", loopback_address());
+    // The second server is healthy, but does not speak TLS.
+    for url in [down, format!("https://{}", endpoint(&server))] {
+        let ctl = Ctl::at(&url);
+        for ctl in [&ctl.user("root"), &ctl] {
+            let text = ctl.run(&["doctor", "--command-timeout=1s"]).out;
+            assert!(text.starts_with("BAD   No member responded"), "{text}");
+            for step in [
+                "--certs-dir",
+                "If none has data, follow \"Restore a cluster\"",
+            ] {
+                assert!(text.contains(step), "{text}");
+            }
+            assert!(
+                !text.contains("--user") && !text.contains("leader"),
+                "{text}"
+            );
+        }
     }
 }
 

@@ -66,11 +66,17 @@ impl Faults {
             .set(i64::try_from(config.max_learners).unwrap_or(i64::MAX));
         r.gauge("varve_server_auto_rejoin", "Whether --auto-rejoin is set.")
             .set(config.auto_rejoin.into());
+        // In revision mode, a duration counts as its nanoseconds, which the history never reaches.
+        let compacts = match config.auto_compaction {
+            AutoCompaction::Off => false,
+            AutoCompaction::Revision(kept) => kept < 1_000_000_000,
+            AutoCompaction::Periodic(_) => true,
+        };
         r.gauge(
             "varve_server_auto_compaction",
-            "Whether --auto-compaction-retention is set.",
+            "Whether --auto-compaction-retention is set to a limit that the history can reach.",
         )
-        .set((config.auto_compaction != AutoCompaction::Off).into());
+        .set(compacts.into());
         let actions = r.counters(
             "varve_automatic_actions_total",
             "Automatic responses to faults.",

@@ -264,6 +264,17 @@ async fn report_without_members(
         return report.print(context);
     }
     let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
+    if gauges.is_empty() && has_timed_out {
+        let finding = Finding::bad(
+            "No member responded, so the cluster's state is unknown",
+            "The members may still be serving other clients.",
+        )
+        .step("Check --endpoints. A secure cluster also needs --certs-dir, and --cert-name to choose a certificate.")
+        .step("Start any stopped members with their data directories.")
+        .step("Only if members are permanently lost, follow \"Recovering from quorum loss\" in the guide. If none has data, follow \"Restore a cluster\", with your newest backup or the archive.");
+        report.findings.insert(0, finding);
+        return report.print(context);
+    }
     let lacks_leader = !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0);
     let has_only_learners = has_learner && !has_voter;
     // The connection failed, not the cluster. Its cause has been printed.
@@ -286,12 +297,8 @@ async fn report_without_members(
     if !has_only_learners {
         outage = outage.step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter.");
     }
-    if has_learner || !has_voter {
+    if has_learner {
         outage = outage.step(PROMOTE_STANDBY);
-    }
-    let has_response = has_voter || has_learner;
-    if !has_response {
-        outage = outage.step("Only if no member has data, follow \"Restore a cluster\" in the guide, with your newest backup or the archive.");
     }
     report.findings.insert(0, outage);
     let mut skipped = Finding::note(
@@ -301,7 +308,7 @@ async fn report_without_members(
             failure.message.unwrap_or_default()
         ),
     );
-    if has_response && !context.global.user.is_empty() {
+    if !context.global.user.is_empty() {
         skipped = skipped
             .step("If authentication is disabled or you have a client certificate, omit --user.");
     }
