@@ -116,7 +116,7 @@ impl Advice {
             .any(names);
         let (prose, command) = message
             .split_once("Next command: ")
-            .or_else(|| message.split_once("Next command, only if no other member has data: "))
+            .or_else(|| message.split_once("Next command, only if no other members can form a quorum or have later writes: "))
             .unwrap_or((message, ""));
         let words: Vec<_> = prose.split_whitespace().collect();
         let mut advice = Self {

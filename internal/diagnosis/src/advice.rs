@@ -21,7 +21,7 @@ impl Advice {
                 format!("{}. {}", self.text, enable(&flag, member))
             }
             Some(command) if self.remedy.is_some_and(Remedy::ignores_members) => format!(
-                "{}. Next command, only if no other member has data: {command}",
+                "{}. Next command, only if no other members can form a quorum or have later writes: {command}",
                 self.text
             ),
             Some(command) => format!("{}. Next command: {command}", self.text),
@@ -75,6 +75,10 @@ macro_rules! say {
     };
     (other_history) => {
         "the cluster was restored or forced without this member, or this directory is a copy. To use the other members' data, "
+    };
+    (newest) => {
+        "use the source with the latest revision: a voter (--force-new-cluster), a learner (varveutl promote), a database \
+         without its WAL, or the archive"
     };
     (no_files) => {
         "this member's WAL and database are both unusable, so its membership is unknown. If a volume is not mounted, mount it. \
@@ -150,7 +154,7 @@ advice! {
     "Recovering from quorum loss" {
         AWAIT_QUORUM: say!(if_unmounted),
             "The other members have no quorum: keep the data directory, start them, and then start this member again. \
-            If they are all learners, promote one instead (varveutl promote)";
+            If they are lost or are all learners, compare their data with this member's, and ", say!(newest);
         UNCONFIRMED_BOOTSTRAP: say!(if_unmounted), "The other members have no quorum: start them. With --auto-rejoin, a new \
             cluster needs all of its members, because one that is down could have data. To create an empty cluster without it, \
             start the empty members once with --auto-rejoin=false. If an earlier cluster had these members, first change \
@@ -159,8 +163,8 @@ advice! {
         ONE_OF_TWO_BESIDE_ETCD: say!(if_unmounted), "The other of the two voters has no quorum without this member, and does not \
             report its log. ", say!(compare), "The other voter may have lost data too, or this database may be from before a restore";
         ONLY_VOTER => ForceNewCluster: say!(if_unmounted), "Otherwise, this member is the only voter and its database is intact. \
-            Unless a learner has a later revision (etcd-dump-db info), force a new cluster from it, and let the others join again";
-        FORCE_ANOTHER: "if another member is intact, start that one with --force-new-cluster instead";
+            Unless a learner or the archive has a later revision, force a new cluster from it, and let the others join again";
+        FORCE_ANOTHER: "this member cannot be forced. Compare its data with the other members', and ", say!(newest);
         FINISH_CATCH_UP: "start both voters without --force-new-cluster. If the other one is lost, the most recent database is \
             in the newest set in member/corrupt: restore that. To force a cluster without its last writes, delete member/repair";
     }
@@ -218,7 +222,7 @@ advice! {
     "Restore from the archive" {
         FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. Other members can have writes that the \
             archive lacks, so start them first. Once they have a quorum, remove this member (varvectl member remove), and start \
-            it with --join. If they cannot get one but one of them is intact, start that one with --force-new-cluster";
+            it with --join. If they cannot get one, ", say!(newest);
         ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and its database lists no other member. If \
             the WAL is on another volume, mount it and start again. Otherwise, keep the data directory and restore the archive, \
             which has later writes than the database";
@@ -226,8 +230,8 @@ advice! {
             histories. If the WAL is on another volume, mount it and start again. Otherwise, compare the archive (varveutl \
             archive list) with the database (etcd-dump-db info), and restore the one with the later revision";
         FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point";
-        ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away, and restart \
-            or restore the archive. For a mount point, restore into other directories and move the result here";
+        ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away and restart, \
+            or restore the archive into new directories";
     }
     "Change a member's address" {
         OTHER_PEER_URLS: "the other members dial the stored URLs. Correct the flag, or store its URLs with varvectl member update";

@@ -102,7 +102,10 @@ impl Timelines {
                 // It may be a mount point.
                 Err(error) => format!("failed to remove {}: {error}", path.display()),
             };
-            let advice = advise(advice::ARCHIVE_NEEDS_ROOM, config, history, None);
+            let mut member = config.subject();
+            member.archive_flags += " --timeline ";
+            member.archive_flags += &shell::word(history.as_bytes());
+            let advice = advice::ARCHIVE_NEEDS_ROOM.for_member(&member);
             return Err(refuse(&cause, &advice));
         }
 

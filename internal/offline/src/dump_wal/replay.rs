@@ -140,7 +140,10 @@ impl ReplayFlags {
                 "{error}. The files are from different histories, or the database is wrong; \
                  --ignore-database leaves it out"
             ),
-            Error::Contradiction { .. } => anyhow!("{error}. They are from different histories"),
+            Error::Contradiction { .. } => anyhow!(
+                "{error}. They are from different histories. {}",
+                Error::IF_RESTORED
+            ),
             Error::Storage(cause) if cause.is_database_damage() => anyhow!(
                 "failed to replay the WAL: {error}; if the member's database is corrupt, --ignore-database leaves it out"
             ),

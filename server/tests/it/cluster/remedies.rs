@@ -282,7 +282,7 @@ fn move_aside(remedy: Remedy) {
     }
 }
 
-/// A member whose WAL cannot rebuild its database, because it began with a restore.
+/// A member whose WAL cannot rebuild its database, because it began with a restore of the snapshot `ORIGIN`.
 fn restored() -> Group {
     let mut group = cluster(1, &[BTREE]);
     save_backup(&group);
@@ -300,7 +300,7 @@ fn restored() -> Group {
     }
     run(
         &group,
-        &format!("varveutl snapshot restore BACKUP {member} && rm BACKUP"),
+        &format!("varveutl snapshot restore BACKUP {member} && mv BACKUP ORIGIN"),
         0,
     );
     group.restart(0);
@@ -336,6 +336,28 @@ fn roll_forward(remedy: Remedy) {
         assert_eq!(value(&group, 0, "later"), "x");
         assert_eq!(revision(&group), last);
     }
+}
+
+#[test]
+fn the_snapshot_that_a_member_was_restored_from_can_be_rolled_forward() {
+    let mut group = with_later_write();
+    let last = revision(&group);
+    group.seats[0].stop();
+    assert!(flip(&database(&group)) > 0);
+    let command = advised(&mut group, 0, Remedy::RollForward);
+    let refusal = run(&group, &command.replace("BACKUP", "ORIGIN"), 1);
+    assert!(refusal.contains("repeat that restore"), "{refusal}");
+
+    let peer = group.seats[0].peer_url();
+    let again = format!(
+        "varveutl snapshot restore ORIGIN --data-dir again --name m0 --initial-cluster m0={peer} \
+         --initial-advertise-peer-urls {peer} --initial-cluster-token tkn"
+    );
+    run(&group, &again, 0);
+    let command = command.replace("BACKUP", "again --skip-hash-check --allow-unproven");
+    restore_and_start(&mut group, &command);
+    assert_eq!(value(&group, 0, "later"), "x");
+    assert_eq!(revision(&group), last);
 }
 
 fn roll_forward_to_damage(remedy: Remedy) {
@@ -427,24 +449,38 @@ fn restore_database(remedy: Remedy) {
 }
 
 #[test]
-fn the_only_voter_with_a_corrupt_wal_is_advised_to_promote_its_learner() {
+fn the_only_voter_with_a_corrupt_wal_is_compared_with_its_learner() {
     let mut group = cluster(1, &[BTREE]);
     let learner = group.add_seat(binary());
     let urls = format!("--peer-urls={}", group.seats[learner].peer_url());
     group.ctl_at_last(&[0], &["member", "add", "m1", "--learner", &urls]);
     group.start(learner, &[0, learner], "existing");
     assert_serves_the_value(&group, learner);
+    group.seats[learner].stop();
+    group.ctl(&[0], &["put", "later", "x"]);
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
+    group.start(learner, &[0, learner], "existing");
     group.start(0, &[0], "new");
-    wait_logged(&group, 0, "promote one instead (varveutl promote)");
+    wait_logged(&group, 0, "use the source with the latest revision");
     group.seats[0].kill();
-
     group.seats[learner].stop();
-    run(&group, "varveutl promote m1 --data-dir promoted", 0);
-    group.seats[learner].data_dir = group.dir.path().join("promoted");
-    group.restart(learner);
-    assert_eq!(value(&group, learner, "account"), VALUE);
+
+    // These are the runbook's steps.
+    let standby = run(&group, "varveutl promote m1 --dry-run", 0);
+    assert!(standby.contains(", revision 2\n"), "{standby}");
+    let database = run(&group, "varveutl snapshot status it*0\\) -w fields", 0);
+    assert!(database.contains("\"Revision\" : 3\n"), "{database}");
+    let peer = group.seats[0].peer_url();
+    let restore = format!(
+        "varveutl snapshot restore it*0\\) --skip-hash-check --data-dir new --name m0 --initial-cluster m0={peer} \
+         --initial-advertise-peer-urls {peer}"
+    );
+    run(&group, &restore, 0);
+    group.seats[0].data_dir = group.dir.path().join("new");
+    group.seats[0].flags.clear();
+    group.restart(0);
+    assert_eq!(value(&group, 0, "later"), "x");
 }
 
 fn restore_archive(remedy: Remedy) {
@@ -536,7 +572,10 @@ fn restore_backup(remedy: Remedy) {
     let command = advised(&mut group, 0, remedy);
     // Nothing is left to show whether other members have joined it.
     let log = group.seats[0].output();
-    assert!(log.contains("only if no other member has data"), "{log}");
+    assert!(
+        log.contains("only if no other members can form a quorum or have later writes"),
+        "{log}"
+    );
     restore_and_start(&mut group, &command);
 }
 

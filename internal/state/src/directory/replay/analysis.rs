@@ -145,7 +145,8 @@ impl Inputs<'_> {
             let (index, last) = (backup.index, outline.last_index());
             if index > last {
                 return Err(Error::Unreachable(format!(
-                    "the WAL ends at index {last}, before {backup}; it is older, or from another history"
+                    "the WAL ends at index {last}, before {backup}; it is older, or from another history. {}",
+                    Error::IF_RESTORED
                 )));
             }
             if index < last && outline.reach(index) == index {

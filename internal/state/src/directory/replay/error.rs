@@ -26,6 +26,12 @@ pub enum Error {
     Unreachable(String),
 }
 
+impl Error {
+    /// For a snapshot that does not fit the WAL. A restore resets the Raft index, and only the operator knows its bump.
+    pub const IF_RESTORED: &str = "If the member was restored from this snapshot, repeat that restore with the same flags \
+        into a new directory, and pass that directory instead";
+}
+
 impl From<varve_backend::Error> for Error {
     fn from(error: varve_backend::Error) -> Self {
         Self::Storage(error.into())

@@ -50,7 +50,10 @@ fn a_member_whose_peers_are_down_is_told_to_start_them() {
     assert!(!group.seats[0].wait_end().success());
     let log = group.seats[0].output();
     assert!(log.contains("start them first"), "{log}");
-    assert!(log.contains("only if no other member has data"), "{log}");
+    assert!(
+        log.contains("only if no other members can form a quorum or have later writes"),
+        "{log}"
+    );
 }
 
 #[test]
@@ -84,4 +87,19 @@ fn an_unreadable_archive_is_reported_with_its_cause() {
     let log = failed_start(&mut group, 0);
     assert!(log.contains("failed to read the archive"), "{log}");
     assert!(!log.contains("Next command"), "{log}");
+}
+
+#[test]
+fn leftover_files_do_not_block_the_printed_restore() {
+    let (mut group, _archive) = archived(1);
+    group.seats[0].stop();
+    for dir in [
+        &group.seats[0].data_dir.join("member/snap"),
+        &wal(&group, 0),
+    ] {
+        std::fs::remove_dir_all(dir).unwrap();
+    }
+    let command = advised(&mut group, 0, Remedy::RestoreArchive);
+    assert!(group.seats[0].output().contains("contains other files"));
+    restore_and_start(&mut group, &command);
 }
