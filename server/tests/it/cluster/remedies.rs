@@ -309,7 +309,7 @@ fn restored() -> Group {
 
 /// A restored member. `BACKUP` lacks its key `later`.
 fn with_later_write() -> Group {
-    let mut group = restored();
+    let group = restored();
     group.ctl(&[0], &["put", "earlier", "x"]);
     save_backup(&group);
     group.ctl(&[0], &["put", "later", "x"]);
