@@ -226,6 +226,10 @@ fn a_wal_can_be_passed_in_any_form() {
         (&with_gap[..], "pass --to-index"),
         (&["backup.db"], "is a database"),
         (&[], "<SOURCE>"),
+        (
+            &[segments[0], "--source-wal-dir=data/member/wal"],
+            "a data directory",
+        ),
         (&["data", "--to-time=-1m"], "cannot be used with"),
     ] {
         let Run { code, err, .. } = run_in(dir, "varveutl", &[&restore, sources].concat());

@@ -1,7 +1,7 @@
 //! Where the parts of a member's data are, and which segments of its log make one log.
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use prost::Message as _;
 use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
@@ -135,6 +135,15 @@ impl Place {
         }
         if let Some(path) = paths.first().filter(|path| !place.files.contains(path)) {
             place.snap = match locate(path) {
+                Ok(found)
+                    if matches!(found.kind, Kind::WalDir | Kind::WalSegment)
+                        && wal_dir.is_some_and(|dir| dir != path) =>
+                {
+                    bail!(
+                        "{} is a WAL, but a flag names another one; pass only one of them, or a data directory",
+                        path.display()
+                    )
+                }
                 Ok(found) if found.kind != Kind::OtherDir => found.snap,
                 _ => Some(path.join(MEMBER).join(SNAP)),
             };
