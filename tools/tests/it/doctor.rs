@@ -276,6 +276,31 @@ fn a_failed_connection_is_not_blamed_on_the_quorum() {
     );
 }
 
+#[test]
+fn a_slow_request_is_not_blamed_on_the_quorum() {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let ctl = Ctl::at(&listener.local_addr().unwrap().to_string());
+    // gRPC clients get an empty SETTINGS frame, and then no response.
+    std::thread::spawn(move || {
+        let mut stalled = Vec::new();
+        for mut stream in listener.incoming().flatten() {
+            let lines = BufReader::new(&stream).lines().map_while(Result::ok);
+            let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
+            if head.first().is_some_and(|line| line.starts_with("GET")) {
+                drop(stream.write_all(b"HTTP/1.0 200 OK\r\n\r\netcd_server_has_leader 1\n"));
+            } else {
+                drop(stream.write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0]));
+                stalled.push(stream);
+            }
+        }
+    });
+    let text = ctl.run(&["doctor", "--command-timeout=3s"]).out;
+    assert!(
+        text.contains("may only be slow") && !text.contains("quorum"),
+        "{text}"
+    );
+}
+
 /// As behind a load balancer, the URL of `b` reaches `a` whether or not `b` is running.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]

@@ -281,22 +281,24 @@ async fn report_without_members(
     if client.unreachable().is_some() && !gauges.is_empty() && !lacks_leader {
         return Err(failure);
     }
-    let summary = match (lacks_leader, has_only_learners) {
-        (true, true) => {
-            "Only learners responded, and they have no leader; the voters may still be serving"
-        }
-        (true, false) => "The cluster has no leader",
-        _ if has_timed_out => "The cluster did not respond in time",
+    let leaderless = |summary| {
+        Finding::bad(
+            summary,
+            "Without a leader, writes, linearizable reads and password logins fail.",
+        )
+        .step("Make sure a quorum of members is running and can connect through their peer URLs.")
+    };
+    let mut outage = match (lacks_leader, has_only_learners) {
+        (true, true) => leaderless("Only learners responded, and they have no leader; the voters may still be serving"),
+        (true, false) => leaderless("The cluster has no leader")
+            .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter."),
+        _ if has_timed_out => Finding::bad(
+            "The cluster did not respond in time",
+            "A member still reports a leader, so the cluster may only be slow.",
+        )
+        .step("Retry in a few seconds, with a longer --command-timeout."),
         _ => return Err(failure),
     };
-    let mut outage = Finding::bad(
-        summary,
-        "Without a leader, writes, linearizable reads and password logins fail.",
-    )
-    .step("Make sure a quorum of members is running and can connect through their peer URLs.");
-    if !has_only_learners {
-        outage = outage.step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter.");
-    }
     if has_learner {
         outage = outage.step(PROMOTE_STANDBY);
     }
