@@ -77,7 +77,7 @@ macro_rules! say {
         "the cluster was restored or forced without this member, or this directory is a copy. To use the other members' data, "
     };
     (newest) => {
-        "use the source with the latest revision: a voter (--force-new-cluster), a learner (varveutl promote), a database \
+        "use the source with the latest writes: a voter (--force-new-cluster), a learner (varveutl promote), a database \
          without its WAL, or the archive"
     };
     (no_files) => {
@@ -228,7 +228,7 @@ advice! {
             which has later writes than the database";
         ARCHIVE_MAY_BE_NEWER: "this member's WAL is corrupt or incomplete, and its archive is unreadable or has several \
             histories. If the WAL is on another volume, mount it and start again. Otherwise, compare the archive (varveutl \
-            archive list) with the database (etcd-dump-db info), and restore the one with the later revision";
+            archive list) with the database (etcd-dump-db info), and restore the one with the later revision in the current history";
         FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point";
         ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away and restart, \
             or restore the archive into new directories";

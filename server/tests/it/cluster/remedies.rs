@@ -94,7 +94,8 @@ fn zero(path: &Path) {
 }
 
 fn shell(group: &Group, line: &str) -> Output {
-    let programs = ["varveutl", "varvectl", "etcd-dump-wal"].map(varve_testkit::program);
+    let programs =
+        ["varveutl", "varvectl", "etcd-dump-db", "etcd-dump-wal"].map(varve_testkit::program);
     let (dir, rest) = (
         programs[0].parent().unwrap(),
         std::env::var("PATH").unwrap(),
@@ -462,15 +463,15 @@ fn the_only_voter_with_a_corrupt_wal_is_compared_with_its_learner() {
     assert!(flip(&wal(&group, 0)) > 0);
     group.start(learner, &[0, learner], "existing");
     group.start(0, &[0], "new");
-    wait_logged(&group, 0, "use the source with the latest revision");
+    wait_logged(&group, 0, "use the source with the latest writes");
     group.seats[0].kill();
     group.seats[learner].stop();
 
     // These are the runbook's steps.
     let standby = run(&group, "varveutl promote m1 --dry-run", 0);
     assert!(standby.contains(", revision 2\n"), "{standby}");
-    let database = run(&group, "varveutl snapshot status it*0\\) -w fields", 0);
-    assert!(database.contains("\"Revision\" : 3\n"), "{database}");
+    let database = run(&group, "etcd-dump-db info it*0\\)", 0);
+    assert!(database.contains("revisions   2 to 3,"), "{database}");
     let peer = group.seats[0].peer_url();
     let restore = format!(
         "varveutl snapshot restore it*0\\) --skip-hash-check --data-dir new --name m0 --initial-cluster m0={peer} \
