@@ -77,8 +77,8 @@ macro_rules! say {
         "the cluster was restored or forced without this member, or this directory is a copy. To use the other members' data, "
     };
     (newest) => {
-        "use the source with the latest writes: a voter (--force-new-cluster), a learner (varveutl promote), a database \
-         without its WAL, or the archive"
+        "use the source with the latest writes: a voter (--force-new-cluster), a learner (varveutl promote), a damaged \
+         member's database or WAL, or the archive"
     };
     (no_files) => {
         "this member's WAL and database are both unusable, so its membership is unknown. If a volume is not mounted, mount it. \
@@ -163,7 +163,7 @@ advice! {
         ONE_OF_TWO_BESIDE_ETCD: say!(if_unmounted), "The other of the two voters has no quorum without this member, and does not \
             report its log. ", say!(compare), "The other voter may have lost data too, or this database may be from before a restore";
         ONLY_VOTER => ForceNewCluster: say!(if_unmounted), "Otherwise, this member is the only voter and its database is intact. \
-            Unless a learner or the archive has a later revision, force a new cluster from it, and let the others join again";
+            Unless a learner or the archive has later writes, force a new cluster from it, and let the others join again";
         FORCE_ANOTHER: "this member cannot be forced. Compare its data with the other members', and ", say!(newest);
         FINISH_CATCH_UP: "start both voters without --force-new-cluster. If the other one is lost, the most recent database is \
             in the newest set in member/corrupt: restore that. To force a cluster without its last writes, delete member/repair";
@@ -228,7 +228,7 @@ advice! {
             which has later writes than the database";
         ARCHIVE_MAY_BE_NEWER: "this member's WAL is corrupt or incomplete, and its archive is unreadable or has several \
             histories. If the WAL is on another volume, mount it and start again. Otherwise, compare the archive (varveutl \
-            archive list) with the database (etcd-dump-db info), and restore the one with the later revision in the current history";
+            archive list) with the database (etcd-dump-db info), and restore the one with the higher index in the current history";
         FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point";
         ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away and restart, \
             or restore the archive into new directories";

@@ -115,6 +115,12 @@ fn run(group: &Group, line: &str, code: i32) -> String {
     text
 }
 
+fn number_after(text: &str, label: &str) -> u64 {
+    let (_, rest) = text.rsplit_once(label).unwrap();
+    let digits = rest.split(|it: char| !it.is_ascii_digit()).next();
+    digits.unwrap().parse().unwrap()
+}
+
 /// The command or flag at the end of a message, if it has one. It must be `remedy`'s.
 fn next(message: &str, remedy: Remedy) -> Option<String> {
     let (_, rest) = message.split_once(" in the guide. Next ")?;
@@ -389,8 +395,7 @@ fn roll_forward_to_damage_of(mut group: Group, remedy: Remedy, is_proven: bool) 
 
     let command = advised(&mut group, 0, remedy);
     let refusal = run(&group, &command, 1);
-    let (_, rest) = refusal.rsplit_once("--to-index ").unwrap();
-    let index: String = rest.chars().take_while(char::is_ascii_digit).collect();
+    let index = number_after(&refusal, "--to-index ");
     let mut command = format!("{command} --to-index {index}");
     if !is_proven {
         assert!(group.seats[0].output().contains("add --allow-unproven"));
@@ -469,19 +474,47 @@ fn the_only_voter_with_a_corrupt_wal_is_compared_with_its_learner() {
 
     // These are the runbook's steps.
     let standby = run(&group, "varveutl promote m1 --dry-run", 0);
-    assert!(standby.contains(", revision 2\n"), "{standby}");
     let database = run(&group, "etcd-dump-db info it*0\\)", 0);
-    assert!(database.contains("revisions   2 to 3,"), "{database}");
-    let peer = group.seats[0].peer_url();
-    let restore = format!(
-        "varveutl snapshot restore it*0\\) --skip-hash-check --data-dir new --name m0 --initial-cluster m0={peer} \
-         --initial-advertise-peer-urls {peer}"
+    let position = |text: &str, label| {
+        let line = text.lines().find(|line| line.contains(label)).unwrap();
+        ["term ", "index "].map(|name| number_after(line, name))
+    };
+    assert!(
+        position(&database, "applied") > position(&standby, "Last entry"),
+        "{database}{standby}"
     );
-    run(&group, &restore, 0);
+    recover_first_member(&mut group, "snapshot restore it*0\\) --skip-hash-check");
+}
+
+/// Runs a runbook's restore, and checks that the result has the key `later`.
+fn recover_first_member(group: &mut Group, restore: &str) {
+    let peer = group.seats[0].peer_url();
+    let member =
+        format!("--name m0 --initial-cluster m0={peer} --initial-advertise-peer-urls {peer}");
+    run(
+        group,
+        &format!("varveutl {restore} --data-dir new {member}"),
+        0,
+    );
     group.seats[0].data_dir = group.dir.path().join("new");
     group.seats[0].flags.clear();
     group.restart(0);
-    assert_eq!(value(&group, 0, "later"), "x");
+    assert_eq!(value(group, 0, "later"), "x");
+}
+
+#[test]
+fn a_stale_members_database_is_rolled_forward_with_a_damaged_members_wal() {
+    let mut group = cluster(3, &[BTREE]);
+    group.seats[1].stop();
+    group.ctl_at_last(&[0], &["put", "later", "x"]);
+    for seat in [0, 2] {
+        group.seats[seat].kill();
+    }
+    zero(&database(&group));
+    recover_first_member(
+        &mut group,
+        "restore --snapshot it*1\\) --skip-hash-check --ignore-database --include-uncommitted wal*0",
+    );
 }
 
 fn restore_archive(remedy: Remedy) {
