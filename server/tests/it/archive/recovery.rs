@@ -352,7 +352,7 @@ fn a_database_without_a_wal_is_preferred_to_the_archive() {
     assert!(!group.seats[0].wait_end().success());
     let output = group.seats[0].output();
     assert!(
-        output.contains("has data: varveutl snapshot restore /"),
+        output.contains("later writes: varveutl snapshot restore /"),
         "{output}"
     );
 }
