@@ -227,7 +227,7 @@ fn a_member_that_follows_the_advice_to_restore_keeps_tls() {
     let _failed = pki.spawn(&program("varve"), "failed", &own);
     let restore = wait_for("the advice", || {
         let log = fs::read_to_string(pki.path("failed.log")).unwrap();
-        let (_, command) = log.split_once("has data: varveutl ")?;
+        let (_, command) = log.split_once("later writes: varveutl ")?;
         Some(command.split_once('"')?.0.replace('\'', ""))
     });
     let start = after(&notes(&pki, &restore), ": varve ").replace('\'', "");
