@@ -137,7 +137,9 @@ impl Place {
             place.snap = match locate(path) {
                 Ok(found)
                     if matches!(found.kind, Kind::WalDir | Kind::WalSegment)
-                        && wal_dir.is_some_and(|dir| dir != path) =>
+                        && wal_dir.is_some_and(|dir| {
+                            dir.canonicalize().ok() != path.canonicalize().ok()
+                        }) =>
                 {
                     bail!(
                         "{} is a WAL, but a flag names another one; pass only one of them, or a data directory",
