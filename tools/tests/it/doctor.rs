@@ -217,7 +217,12 @@ fn unreachable_client_urls_are_not_a_lost_quorum() {
         doctor.code == Some(1) && doctor.out.contains(unchecked),
         "{doctor:?}"
     );
-    for wrong in ["Quorum lost", "quorum loss", "member remove"] {
+    for wrong in [
+        "Quorum lost",
+        "quorum loss",
+        "--force-new-cluster",
+        "member remove",
+    ] {
         assert!(!doctor.out.contains(wrong), "{doctor:?}");
     }
     let top = run(at(&servers[..1]), "top");
