@@ -14,6 +14,7 @@ use varve_wal::Wal;
 
 use crate::console::{Console, is_broken_pipe};
 use crate::dump_db::{DbFile, Summary, Verdict};
+use crate::wal_reader::check_one_wal;
 
 mod args;
 #[cfg(feature = "fuzzing")]
@@ -64,6 +65,7 @@ fn or_complain(outcome: Result<bool>, console: &mut Console<'_>) -> Result<bool>
 
 fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> {
     let found = locate(path)?;
+    check_one_wal(&found, cli.wal_dir.as_deref())?;
     let wal = cli.wal_dir.as_ref().or(found.wal.as_ref());
     let known = match wal.map(|wal| Wal::valid_snapshot_entries(&ReadOnlyFs::real(), wal)) {
         Some(Err(error)) if cli.wal_dir.is_some() => {

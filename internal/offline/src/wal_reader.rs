@@ -10,4 +10,5 @@ mod unapplied;
 
 pub use log::scan;
 pub use place::Place;
+pub(crate) use place::check_one_wal;
 pub(crate) use unapplied::Unapplied;

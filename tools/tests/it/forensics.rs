@@ -215,6 +215,44 @@ fn a_wal_can_be_passed_in_any_form() {
         );
     }
 
+    std::fs::create_dir(dir.join("other")).unwrap();
+    for segment in segments.iter().map(Path::new) {
+        std::fs::copy(
+            segment,
+            dir.join("other").join(segment.file_name().unwrap()),
+        )
+        .unwrap();
+    }
+    let run_line = |line: &str| {
+        let words: Vec<_> = line.split(' ').collect();
+        run_in(dir, words[0], &words[1..])
+    };
+    for line in [
+        "etcd-dump-wal data/member/wal --wal-dir",
+        "etcd-dump-snap data/member/wal --wal-dir",
+        "etcd-dump-db info data/member/wal --wal-dir",
+        "varveutl verify data/member/wal --wal-dir",
+        "varveutl repair --data-dir data/member/wal --wal-dir",
+        "varveutl salvage data/member/wal --output salvaged.db --wal-dir",
+        "varveutl promote data/member/wal --dry-run --source-wal-dir",
+    ] {
+        let conflict = "a flag also names one";
+        let Run { code, err, .. } = run_line(&format!("{line}=other"));
+        assert!(code == Some(1) && err.contains(conflict), "{line}: {err}");
+        let Run { err, .. } = run_line(&format!("{line}=./data/member/wal"));
+        assert!(!err.contains(conflict), "{line}: {err}");
+    }
+    for line in [
+        "etcd-dump-wal typo --wal-dir=other",
+        "varveutl restore --snapshot=backup.db typo --source-wal-dir=other --data-dir=6",
+    ] {
+        let Run { code, err, .. } = run_line(line);
+        assert!(
+            code == Some(0) && err.contains("failed to access typo"),
+            "{line}: {err}"
+        );
+    }
+
     let with_gap = [segments[0], segments[2]];
     let Run { code, err, .. } = run_in(dir, "etcd-dump-wal", &with_gap);
     assert!(

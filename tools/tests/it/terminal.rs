@@ -343,6 +343,7 @@ fn restore_and_verify_accept_a_snapshot_file() {
         ("varveutl verify s.zst", 0, "digest good"),
         ("varveutl verify bad.db", 1, "bad.db is corrupt"),
         ("varveutl verify missing.db", 1, "missing.db"),
+        ("varveutl verify typo --wal-dir w", 1, "typo"),
         (
             "varveutl verify s.db --wal-dir w",
             128,

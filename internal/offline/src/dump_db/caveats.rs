@@ -12,7 +12,7 @@ use super::file::DbFile;
 use super::foreign::{is_foreign, known_buckets};
 use super::recover::{self, plural};
 use crate::console::Console;
-use crate::wal_reader::Unapplied;
+use crate::wal_reader::{Unapplied, check_one_wal};
 
 impl DbFile {
     /// Warns of each reason why the contents may be outdated or unverified.
@@ -21,6 +21,7 @@ impl DbFile {
         wal_dir: Option<&Path>,
         console: &mut Console<'_>,
     ) -> Result<()> {
+        check_one_wal(&self.given, wal_dir)?;
         if self.has_lost_meta() {
             console.warn(&format_args!(
                 "a meta page of {} is invalid, so the newest commit may not be shown",

@@ -16,6 +16,7 @@ use super::exit::bad_feature;
 use super::new_member::{Derived, ServerFlags, Typed, join};
 use super::print::Format;
 use crate::console::Console;
+use crate::wal_reader::check_one_wal;
 
 const NOT_FENCED: &str = "this does not stop the primary site. If it still runs, both clusters accept writes and grant the \
     same locks. Shut it down or cut off its clients before you move clients to the new cluster";
@@ -89,10 +90,9 @@ pub(super) fn run(
         options.peer_urls = Some(join(&derived.member.peer_urls));
     }
     (options.revision_bump, options.committed_only) = (args.bump_revision, args.committed_only);
-    let source = DataDir::new(
-        locate(&args.source)?.require_data_dir()?,
-        args.source_wal_dir.as_deref(),
-    );
+    let located = locate(&args.source)?;
+    check_one_wal(&located, args.source_wal_dir.as_deref())?;
+    let source = DataDir::new(located.require_data_dir()?, args.source_wal_dir.as_deref());
     let wal_dir = &source.wal;
     let lock_wait = if timeout.is_zero() {
         Duration::MAX

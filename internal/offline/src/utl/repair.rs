@@ -14,6 +14,7 @@ use varve_state::{EngineKind, StartError};
 use varve_vfs::RealFs;
 
 use crate::console::Console;
+use crate::wal_reader::check_one_wal;
 
 /// The exit code if there is a plan, but it was not applied.
 const NOT_APPLIED: u8 = 2;
@@ -60,8 +61,9 @@ enum Backend {
 }
 
 pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
-    // Beside a separate WAL, the data directory of a lost volume is empty.
     let located = locate(&args.data_dir)?;
+    check_one_wal(&located, args.wal_dir.as_deref())?;
+    // Beside a separate WAL, the data directory of a lost volume is empty.
     let root = match located.require_data_dir() {
         Err(_) if args.wal_dir.is_some() && args.data_dir.is_dir() => &args.data_dir,
         found => found?,

@@ -17,7 +17,7 @@ use super::exit::bad_arguments;
 use crate::console::Console;
 use crate::dump_db::{self, DbFile};
 use crate::dump_wal;
-use crate::wal_reader::Place;
+use crate::wal_reader::{Place, check_one_wal};
 
 /// How long the copy of a running member's database may go without progress.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,6 +30,8 @@ pub(super) fn run(args: &Verify, console: &mut Console<'_>) -> Result<()> {
         return check_directory(path, args.wal_dir.as_deref(), console);
     }
     if args.wal_dir.is_some() {
+        // A mistyped directory gets its own error.
+        locate(path)?;
         return Err(bad_arguments("--wal-dir requires a data directory"));
     }
     let file = DbFile::locate(path, TIMEOUT, console.is_watched())?;
@@ -46,6 +48,7 @@ fn check_directory(
     console: &mut Console<'_>,
 ) -> Result<()> {
     let located = locate(data_dir)?;
+    check_one_wal(&located, wal_dir)?;
     let data_dir = located.require_data_dir()?;
     let wal = Place::find(&[data_dir.to_owned()], wal_dir)?;
     wal.print_notes(console)?;

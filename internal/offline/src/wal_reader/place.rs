@@ -6,7 +6,7 @@ use prost::Message as _;
 use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
 use varve_state::directory::layout::{MEMBER, SNAP, WAL};
-use varve_state::directory::locate::{Kind, locate};
+use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, RealFs};
 use varve_wal::{ReadOnly, RecordKind, SegmentName, Wal};
@@ -18,6 +18,20 @@ const EXTENSION: &str = ".wal";
 
 /// How often a log that is being written is looked at again.
 const ATTEMPTS: usize = 3;
+
+/// Fails if the operand is a WAL and the flag `wal_dir` names another, because one of them would be ignored.
+pub(crate) fn check_one_wal(operand: &Located, wal_dir: Option<&Path>) -> Result<()> {
+    let path = &operand.path;
+    if matches!(operand.kind, Kind::WalDir | Kind::WalSegment)
+        && wal_dir.is_some_and(|dir| dir.canonicalize().ok() != path.canonicalize().ok())
+    {
+        bail!(
+            "{} is a WAL, but a flag also names one; pass only one of them, or a data directory",
+            path.display()
+        );
+    }
+    Ok(())
+}
 
 /// A member's directories.
 #[derive(Debug)]
@@ -134,18 +148,16 @@ impl Place {
             place.database = found.snap;
         }
         if let Some(path) = paths.first().filter(|path| !place.files.contains(path)) {
-            place.snap = match locate(path) {
-                Ok(found)
-                    if matches!(found.kind, Kind::WalDir | Kind::WalSegment)
-                        && wal_dir.is_some_and(|dir| {
-                            dir.canonicalize().ok() != path.canonicalize().ok()
-                        }) =>
-                {
-                    bail!(
-                        "{} is a WAL, but a flag names another one; pass only one of them, or a data directory",
-                        path.display()
-                    )
-                }
+            let found = locate(path);
+            match &found {
+                Ok(found) => check_one_wal(found, wal_dir)?,
+                // This may be a typo, but a separate WAL can also outlive its data directory.
+                Err(error) if wal_dir.is_some() => place.notes.push(format!(
+                    "{error}; the WAL is read without the member's database and Raft snapshots"
+                )),
+                Err(_) => {}
+            }
+            place.snap = match found {
                 Ok(found) if found.kind != Kind::OtherDir => found.snap,
                 _ => Some(path.join(MEMBER).join(SNAP)),
             };

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, bail};
 use varve_vfs::{File, Fs as _, LockKind, OpenOptions, RealFs, parent_dir};
 
 use crate::dump_db::DbFile;
+use crate::wal_reader::check_one_wal;
 
 const LOCK_POLL: Duration = Duration::from_millis(50);
 
@@ -22,6 +23,7 @@ pub(super) struct Input {
 impl Input {
     pub(super) fn locate(path: &Path, wal_dir: Option<&Path>, watched: bool) -> Result<Self> {
         let db = DbFile::locate(path, Duration::ZERO, watched)?;
+        check_one_wal(&db.given, wal_dir)?;
         let canonical = |path: &Path| {
             let canonical = path.canonicalize();
             canonical.with_context(|| format!("failed to access {}", path.display()))
