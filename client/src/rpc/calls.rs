@@ -259,6 +259,8 @@ impl Calls {
                 let incoming = self
                     .open(method.path, message, token.as_ref(), metadata)
                     .await?;
+                // A timeout cancels this attempt, and must not then report an earlier one's dial error.
+                self.note(&Ok(()));
                 receive(incoming).await
             };
             let outcome = attempt.await;
@@ -301,10 +303,13 @@ impl Calls {
     }
 
     pub(crate) fn unreachable(&self) -> Option<Status> {
-        self.unreachable
+        let noted = self
+            .unreachable
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
-            .clone()
+            .clone();
+        // A request that timed out while it dialed a frozen member has noted nothing.
+        noted.or_else(|| self.links.rejected())
     }
 
     /// Whether a learner rejected a call that another endpoint may serve.

@@ -80,6 +80,12 @@ impl Link {
         Some(rest.failure.clone())
     }
 
+    /// Whether the last dial failed.
+    pub(crate) fn has_failed(&self) -> bool {
+        let rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
+        rest.is_some()
+    }
+
     pub(crate) fn is_dialing(&self) -> bool {
         self.dialing.try_lock().is_err()
     }

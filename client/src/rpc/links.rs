@@ -110,10 +110,26 @@ impl Links {
             }
             if let Some(failure) = failure.filter(|_| dials.is_empty()) {
                 // A member that is down must not hide that another one rejects a certificate.
-                let handshake = links.iter().find_map(|link| link.handshake_failure());
-                return Err(handshake.unwrap_or(failure));
+                return Err(self.handshake_failures().unwrap_or(failure));
             }
         }
+    }
+
+    /// The failed handshakes, if every other endpoint has failed too or is still being dialed.
+    pub(crate) fn rejected(&self) -> Option<Status> {
+        let is_down = |link: &Arc<Link>| link.is_dialing() || link.has_failed();
+        let failure = self.handshake_failures()?;
+        self.all().iter().all(is_down).then_some(failure.status)
+    }
+
+    /// One failure that lists every failed handshake, because any of them may have the cause that the user can fix.
+    fn handshake_failures(&self) -> Option<Failure> {
+        let links = self.all();
+        let failures = links.iter().filter_map(|link| link.handshake_failure());
+        failures.reduce(|all, next| Failure {
+            status: Status::unavailable(format!("{}; {}", all.status.message, next.status.message)),
+            ..all
+        })
     }
 }
 

@@ -148,6 +148,38 @@ fn a_call_that_waits_for_a_server_says_why_there_was_none() {
     });
 }
 
+#[tokio::test]
+async fn a_sent_write_is_not_reported_as_unreachable() {
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let config = Config {
+        wait_for_ready: true,
+        request_timeout: None,
+        dial_timeout: Duration::from_mins(1),
+        ..Config::new([listener.local_addr().unwrap().to_string()])
+    };
+    let client = Client::new(&config).unwrap();
+    // The first dial fails. The second gets an empty SETTINGS frame, and its request gets no response.
+    let server = async {
+        drop(listener.accept().await.unwrap());
+        let (mut stream, _) = listener.accept().await.unwrap();
+        assert!(client.unreachable().is_some());
+        stream
+            .write_all(&[0, 0, 0, 4, 0, 0, 0, 0, 0])
+            .await
+            .unwrap();
+        let mut received = Vec::new();
+        while !received.ends_with(b"the value") {
+            received.push(stream.read_u8().await.unwrap());
+        }
+    };
+    tokio::select! {
+        outcome = client.put("k", "the value") => panic!("{outcome:?}"),
+        () = server => assert_eq!(client.unreachable(), None),
+    }
+}
+
 fn an_unresponsive_endpoint_does_not_block_calls(server: &Path) {
     with_cluster(server, 1, &[], async |cluster: Cluster| {
         let unresponsive = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

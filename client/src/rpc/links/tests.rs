@@ -65,8 +65,8 @@ async fn concurrent_calls_share_a_failed_dial() {
     assert!(failures.iter().all(|f| *f == failures[0]), "{failures:?}");
 }
 
-#[tokio::test]
-async fn a_failed_handshake_is_reported_before_an_endpoint_that_is_down() {
+/// The address of a server that closes each connection at once.
+async fn closing_server() -> String {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
     tokio::spawn(async move {
@@ -74,6 +74,12 @@ async fn a_failed_handshake_is_reported_before_an_endpoint_that_is_down() {
             drop(listener.accept().await.unwrap());
         }
     });
+    address
+}
+
+#[tokio::test]
+async fn a_failed_handshake_is_reported_before_an_endpoint_that_is_down() {
+    let address = closing_server().await;
     let dir = tempfile::tempdir().unwrap();
     let down = format!("unix://{}/missing", dir.path().display());
     let dialer = std::sync::Arc::new(Dialer::new(&Config::new([&address])).unwrap());
@@ -83,4 +89,27 @@ async fn a_failed_handshake_is_reported_before_an_endpoint_that_is_down() {
         let status = links.connection(&dialer).await.unwrap_err().status;
         assert!(status.message.contains("HTTP/2 handshake"), "{status}");
     }
+}
+
+#[tokio::test]
+async fn every_failed_handshake_is_reported_while_another_dial_hangs() {
+    let frozen = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let frozen = frozen.local_addr().unwrap().to_string();
+    let closing = [closing_server().await, closing_server().await];
+    let mut config = Config::new([&frozen]);
+    config.dial_timeout = std::time::Duration::from_mins(10);
+    let dialer = std::sync::Arc::new(Dialer::new(&config).unwrap());
+    let links = Links::new(endpoints(&[&frozen, &closing[0], &closing[1]]), &dialer);
+    let all = links.all();
+    for link in &all[1..] {
+        link.connection(&dialer).await.unwrap_err();
+    }
+    assert!(links.rejected().is_none(), "one endpoint may still work");
+    let mut dial = Box::pin(all[0].connection(&dialer));
+    assert!(futures_util::FutureExt::now_or_never(&mut dial).is_none());
+    let status = links.rejected().unwrap();
+    assert!(
+        closing.iter().all(|it| status.message.contains(it)),
+        "{status}"
+    );
 }
