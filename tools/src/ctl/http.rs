@@ -207,9 +207,10 @@ impl Http {
             () = self.unresponsive(endpoint) => Err(TIMED_OUT.into()),
         };
         let (status, reply) = outcome.map_err(|error| {
-            if matches!(error.downcast_ref(), Some(FetchError::Protocol(_))) {
-                (None, format!("{error}; check whether this URL requires TLS, or serves only gRPC ({HTTP_URLS_FLAG})"))
-            } else { (None, error.to_string()) }
+            let reason = error.to_string();
+            if matches!(error.downcast_ref(), Some(FetchError::Protocol(_))) && !is_tls_rejection(&reason) {
+                (None, format!("{reason}; check whether this URL requires TLS, or serves only gRPC ({HTTP_URLS_FLAG})"))
+            } else { (None, reason) }
         })?;
         let reason = match status {
             StatusCode::OK => return Ok(reply),
@@ -280,6 +281,11 @@ impl Http {
         };
         Ok((response.status(), reply))
     }
+}
+
+/// Whether a request's error says that either side rejected the other's TLS handshake, so a server is running there.
+pub(crate) fn is_tls_rejection(reason: &str) -> bool {
+    reason.contains("received fatal alert") || reason.contains("x509: ")
 }
 
 fn scheme(endpoint: &str) -> String {

@@ -429,6 +429,18 @@ fn doctor_reports_expiry_instead_of_quorum_loss() {
             "{run:?}"
         );
         assert!(!run.out.contains("quorum"), "{run:?}");
+
+        params.not_after = date_time_ymd(2999, 1, 1);
+        let untrusted = params.self_signed(&key(name)).unwrap();
+        fs::write(pki.path(&file), untrusted.pem()).unwrap();
+        let run = doctor("5s");
+        assert!(
+            run.out.starts_with("BAD   A TLS handshake was rejected"),
+            "{run:?}"
+        );
+        for wrong in ["quorum", "serves only gRPC", "process is running"] {
+            assert!(!run.out.contains(wrong), "{run:?}");
+        }
         fs::write(pki.path(&file), valid).unwrap();
     }
     let run = doctor(patient);

@@ -259,21 +259,52 @@ fn a_dial_that_times_out_keeps_its_cause() {
     );
 }
 
-/// As with slow DNS, only the metrics arrive, and they show a leader.
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_failed_connection_is_not_blamed_on_the_quorum() {
+/// The address of a server that has only metrics.
+fn serve_metrics(has_leader: u8) -> SocketAddr {
     let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
-    let ctl = Ctl::at(&listener.local_addr().unwrap().to_string());
+    let address = listener.local_addr().unwrap();
+    let response = format!("HTTP/1.0 200 OK\r\n\r\netcd_server_has_leader {has_leader}\n");
     std::thread::spawn(move || {
         for mut stream in listener.incoming().flatten() {
             let lines = BufReader::new(&stream).lines().map_while(Result::ok);
             let head: Vec<_> = lines.take_while(|line| !line.is_empty()).collect();
             if head.first().is_some_and(|line| line.starts_with("GET")) {
-                drop(stream.write_all(b"HTTP/1.0 200 OK\r\n\r\netcd_server_has_leader 1\n"));
+                drop(stream.write_all(response.as_bytes()));
             }
         }
     });
+    address
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn members_behind_a_tls_error_may_have_a_quorum() {
+    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let rejecting = listener.local_addr().unwrap();
+    std::thread::spawn(move || {
+        for mut stream in listener.incoming().flatten() {
+            // The TLS alert `unknown_ca`.
+            drop(stream.write_all(&[21, 3, 3, 0, 2, 2, 48]));
+            drop(stream.read_to_end(&mut Vec::new()));
+        }
+    });
+    let ctl = Ctl::at(&format!("http://{},https://{rejecting}", serve_metrics(0)));
+    let text = ctl.run(&["doctor", "--command-timeout=3s"]).out;
+    assert!(
+        text.starts_with("BAD   A TLS handshake") && !text.contains("quorum"),
+        "{text}"
+    );
+    assert!(
+        text.matches("failed to read metrics").count() == 1,
+        "{text}"
+    );
+}
+
+/// As with slow DNS, only the metrics arrive, and they show a leader.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_failed_connection_is_not_blamed_on_the_quorum() {
+    let ctl = Ctl::at(&serve_metrics(1).to_string());
     let run = ctl.run(&["doctor", "--command-timeout=3s"]);
     assert!(
         run.err.contains("failed to connect") && !run.out.contains("quorum"),

@@ -22,7 +22,7 @@ use varve_diagnosis::{
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
-use crate::ctl::http::Http;
+use crate::ctl::http::{Http, is_tls_rejection};
 use clusters::Servers;
 use report::Report;
 
@@ -246,20 +246,36 @@ async fn report_without_members(
                     format!("Endpoint {endpoint}: failed to read metrics"),
                     format!("{why}."),
                 )
-                .step("Check that the process is running, and read its log."),
+                .step(if is_tls_rejection(&why) {
+                    "Check this client's certificate and CA, and those of the member."
+                } else {
+                    "Check that the process is running, and read its log."
+                }),
             ),
         }
     }
     let has_expired = certificates::judge_own(&context.global, &mut report)?;
     let is_expiry = |it: &Finding| it.why.contains("certificate has expired");
-    // Advice on quorum loss would be harmful, because the cluster may be healthy.
-    if gauges.is_empty() && (has_expired || report.findings.iter().any(is_expiry)) {
+    let sees_no_leader = gauges.iter().all(|gauge| *gauge < 1.0);
+    let unchecked = "The members that could not be checked may still be serving other clients.";
+    // Advice on quorum loss would be harmful, because the members behind a TLS error may have a quorum.
+    if gauges.is_empty() && has_expired || sees_no_leader && report.findings.iter().any(is_expiry) {
         let finding = Finding::bad(
             "A certificate has expired, so the cluster's state is unknown",
-            "No endpoint could be checked. The members may still be serving other clients.",
+            unchecked,
         )
         .step("Check this machine's clock. Then renew the certificates, and replace the files here and on the members, which need no restart.")
         .step("If varveutl issued them, run `varveutl certs renew DIR` on the directory that has ca.key.");
+        report.findings.insert(0, finding);
+        return report.print(context);
+    }
+    if sees_no_leader && report.findings.iter().any(|it| is_tls_rejection(&it.why)) {
+        let finding = Finding::bad(
+            "A TLS handshake was rejected, so the cluster's state is unknown",
+            unchecked,
+        )
+        .step("Pass this cluster's --certs-dir and --cert-name, or its --cacert, --cert and --key.")
+        .step("In --endpoints, use the names or addresses that the members' certificates list.");
         report.findings.insert(0, finding);
         return report.print(context);
     }
@@ -275,7 +291,7 @@ async fn report_without_members(
         report.findings.insert(0, finding);
         return report.print(context);
     }
-    let lacks_leader = !gauges.is_empty() && gauges.iter().all(|gauge| *gauge < 1.0);
+    let lacks_leader = !gauges.is_empty() && sees_no_leader;
     let has_only_learners = has_learner && !has_voter;
     // The connection failed, not the cluster. Its cause has been printed.
     if client.unreachable().is_some() && !gauges.is_empty() && !lacks_leader {
