@@ -29,5 +29,6 @@ pub use rules::{
 #[doc(hidden)]
 pub use rules::{
     PROMOTE_STANDBY, Program, check_expiry, checklist, is_misdirected, is_quorum_loss_unproven,
-    is_state_unknown, leads_to_other_cluster, note_quorum, usable_urls, verify_identity,
+    is_state_unknown, is_tls_rejection, leads_to_other_cluster, note_quorum, usable_urls,
+    verify_identity,
 };

@@ -21,7 +21,7 @@ pub use certificates::check_expiry;
 pub use checklist::checklist;
 pub use identity::{Program, is_misdirected, leads_to_other_cluster, verify_identity};
 pub use members::{PROMOTE_STANDBY, is_quorum_loss_unproven};
-pub use reach::{is_state_unknown, note_quorum, usable_urls};
+pub use reach::{is_state_unknown, is_tls_rejection, note_quorum, usable_urls};
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]

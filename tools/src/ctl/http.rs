@@ -10,6 +10,7 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method, TlsPolicy};
+use varve_diagnosis::is_tls_rejection;
 use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 use varve_rpc::fetch::{FetchError, send_once};
 
@@ -281,11 +282,6 @@ impl Http {
         };
         Ok((response.status(), reply))
     }
-}
-
-/// Whether a request's error says that either side rejected the other's TLS handshake, so a server is running there.
-pub(crate) fn is_tls_rejection(reason: &str) -> bool {
-    reason.contains("received fatal alert") || reason.contains("x509: ")
 }
 
 fn scheme(endpoint: &str) -> String {

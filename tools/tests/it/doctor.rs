@@ -187,6 +187,7 @@ fn the_state_is_unknown_if_no_member_responds() {
             assert!(text.starts_with("BAD   No member responded"), "{text}");
             for step in [
                 "--certs-dir",
+                "revoked client certificate",
                 "If none has data, follow \"Restore a cluster\"",
             ] {
                 assert!(text.contains(step), "{text}");

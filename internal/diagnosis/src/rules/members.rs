@@ -2,7 +2,7 @@
 use std::collections::BTreeMap;
 
 use super::identity::{is_misdirected, misdirected};
-use super::reach::{is_state_unknown, out_of_reach, plain};
+use super::reach::{is_state_unknown, is_tls_alert, is_tls_rejection, out_of_reach, plain};
 use super::{Cluster, Examined, Finding};
 use crate::remedy::{Remedy, Subject};
 use crate::units::number;
@@ -98,10 +98,7 @@ fn is_unchecked(member: &Examined<'_>) -> bool {
 
 /// Whether nobody could ask it, which says nothing about the member.
 fn is_untrusted(member: &Examined<'_>) -> bool {
-    // The error for a closed connection mentions certificates only as a hint.
-    member
-        .status
-        .is_err_and(|why| why.contains("certificate") && !why.contains("HTTP/2 handshake"))
+    member.status.is_err_and(is_tls_rejection)
 }
 
 /// Whether it responded, but not to this user.
@@ -135,6 +132,10 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
         );
         return Some(found.step(if why.contains("certificate has expired") {
             "Check this machine's clock. Then renew the certificate, for example with `varveutl certs renew DIR`, and replace its file."
+        } else if is_tls_alert(why) {
+            "Use a valid client certificate from a CA that this member trusts."
+        } else if why.contains("certificate is valid for") {
+            "Issue the member a certificate that lists the host of its client URL."
         } else {
             "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl)."
         }));
@@ -237,8 +238,18 @@ fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding
 }
 
 fn leader(members: &[Examined<'_>]) -> Option<Finding> {
+    let (voters, _, _) = count_voters(members);
+    let untrusted = members
+        .iter()
+        .filter(|it| !it.member.is_learner && is_untrusted(it))
+        .count();
     Some(match *leaders(members) {
         [] => return None,
+        [0] if untrusted > voters / 2 => Finding::bad(
+            "The members that could be checked have no leader",
+            "The others are a quorum, and may still be serving.",
+        )
+        .step("Fix the certificate errors, and check again."),
         [0] => Finding::bad(
             "The cluster has no leader",
             "Writes and linearizable reads fail. Only serializable reads work.",

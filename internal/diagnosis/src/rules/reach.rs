@@ -36,6 +36,20 @@ pub fn is_state_unknown(error: &str) -> bool {
     is_misdirected(error) || is_out_of_reach(error)
 }
 
+/// Whether either side rejected the other's TLS handshake. The server is then running, and may be healthy.
+#[doc(hidden)]
+pub fn is_tls_rejection(error: &str) -> bool {
+    // The error for a closed connection mentions certificates only as a hint.
+    is_tls_alert(error)
+        || error.contains("x509: ")
+        || error.contains("certificate") && !error.contains("HTTP/2 handshake")
+}
+
+/// Whether the server rejected this client's handshake.
+pub(super) fn is_tls_alert(error: &str) -> bool {
+    error.contains("received fatal alert")
+}
+
 fn is_out_of_reach(error: &str) -> bool {
     error == ONLY_PLAINTEXT || error.starts_with(DESPITE_QUORUM)
 }

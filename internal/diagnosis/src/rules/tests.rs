@@ -313,6 +313,32 @@ fn disk_latency_is_reported_as_a_bucket_range() {
 }
 
 #[test]
+fn a_quorum_behind_tls_errors_is_not_reported_as_lost() {
+    for (error, step) in [
+        (
+            "closed before the HTTP/2 handshake: received fatal alert: UnknownCA",
+            "client certificate",
+        ),
+        ("x509: certificate is valid for a, not b", "lists the host"),
+        ("x509: signature verification failed", "CA bundle"),
+    ] {
+        let mut answers = three();
+        answers[0].status.as_mut().unwrap().leader = 0;
+        for answer in &mut answers[1..] {
+            answer.status = Err(error);
+        }
+        let found = found(&answers, &[]);
+        let expected = [
+            "The members that could be checked have no leader",
+            "Member m2 could not be checked",
+            "Member m3 could not be checked",
+        ];
+        assert_eq!(texts(&found), expected);
+        assert!(found[1].steps[0].contains(step), "{found:?}");
+    }
+}
+
+#[test]
 fn a_survivor_is_not_advised_to_restore_a_backup() {
     let mut answers = three();
     for answer in &mut answers[1..] {

@@ -15,14 +15,14 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
 use varve_diagnosis::{
-    Examined, Finding, Metrics, PROMOTE_STANDBY, checklist, diagnose_with_space, lacks_quorum,
-    unassessed_disks, usable_urls,
+    Examined, Finding, Metrics, PROMOTE_STANDBY, checklist, diagnose_with_space, is_tls_rejection,
+    lacks_quorum, unassessed_disks, usable_urls,
 };
 
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Failure, words};
-use crate::ctl::http::{Http, is_tls_rejection};
+use crate::ctl::http::Http;
 use clusters::Servers;
 use report::Report;
 
@@ -254,6 +254,7 @@ async fn report_without_members(
             ),
         }
     }
+    let is_rejected = report.findings.iter().any(|it| is_tls_rejection(&it.why));
     let has_expired = certificates::judge_own(&context.global, &mut report)?;
     let is_expiry = |it: &Finding| it.why.contains("certificate has expired");
     let sees_no_leader = gauges.iter().all(|gauge| *gauge < 1.0);
@@ -269,7 +270,7 @@ async fn report_without_members(
         report.findings.insert(0, finding);
         return report.print(context);
     }
-    if sees_no_leader && report.findings.iter().any(|it| is_tls_rejection(&it.why)) {
+    if sees_no_leader && is_rejected {
         let finding = Finding::bad(
             "A TLS handshake was rejected, so the cluster's state is unknown",
             unchecked,
@@ -286,6 +287,7 @@ async fn report_without_members(
             "The members may still be serving other clients.",
         )
         .step("Check --endpoints. A secure cluster also needs --certs-dir, and --cert-name to choose a certificate.")
+        .step("If a member is running, read its log. It may reject a revoked client certificate, or be waiting for peers whose certificates have expired.")
         .step("Start any stopped members with their data directories.")
         .step("Only if members are permanently lost, follow \"Recovering from quorum loss\" in the guide. If none has data, follow \"Restore a cluster\", with your newest backup or the archive.");
         report.findings.insert(0, finding);
@@ -307,6 +309,7 @@ async fn report_without_members(
     let mut outage = match (lacks_leader, has_only_learners) {
         (true, true) => leaderless("Only learners responded, and they have no leader; the voters may still be serving"),
         (true, false) => leaderless("The cluster has no leader")
+            .step("List every member in --endpoints, because those that responded may only be partitioned from the others.")
             .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter."),
         _ if has_timed_out => Finding::bad(
             "The cluster did not respond in time",
