@@ -277,9 +277,8 @@ fn serve_metrics(has_leader: u8) -> SocketAddr {
     address
 }
 
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn members_behind_a_tls_error_may_have_a_quorum() {
+/// The address of a server that rejects every TLS handshake.
+fn reject_handshakes() -> SocketAddr {
     let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
     let rejecting = listener.local_addr().unwrap();
     std::thread::spawn(move || {
@@ -289,6 +288,33 @@ fn members_behind_a_tls_error_may_have_a_quorum() {
             drop(stream.read_to_end(&mut Vec::new()));
         }
     });
+    rejecting
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_tls_error_at_a_members_second_url_is_reported() {
+    let rejecting = reject_handshakes();
+    let urls = format!("https://{}:1,https://{rejecting}", rejecting.ip());
+    let hidden = builder().name("b").flag("advertise-client-urls", urls);
+    let servers = Server::start_cluster([builder().name("a"), hidden]).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let ctl = Ctl::at(&format!(
+        "http://{},https://{rejecting}",
+        endpoint(&servers[0])
+    ));
+    let text = ctl
+        .run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"])
+        .out;
+    assert!(text.contains("a CA that this member trusts"), "{text}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn members_behind_a_tls_error_may_have_a_quorum() {
+    let rejecting = reject_handshakes();
     let ctl = Ctl::at(&format!("http://{},https://{rejecting}", serve_metrics(0)));
     let text = ctl.run(&["doctor", "--command-timeout=3s"]).out;
     assert!(

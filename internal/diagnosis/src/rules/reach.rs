@@ -39,10 +39,8 @@ pub fn is_state_unknown(error: &str) -> bool {
 /// Whether either side rejected the other's TLS handshake. The server is then running, and may be healthy.
 #[doc(hidden)]
 pub fn is_tls_rejection(error: &str) -> bool {
-    // The error for a closed connection mentions certificates only as a hint.
-    is_tls_alert(error)
-        || error.contains("x509: ")
-        || error.contains("certificate") && !error.contains("HTTP/2 handshake")
+    // The error includes the URL, which cannot contain these phrases because they have spaces.
+    is_tls_alert(error) || error.contains("x509: ") || error.contains("invalid peer certificate")
 }
 
 /// Whether the server rejected this client's handshake.

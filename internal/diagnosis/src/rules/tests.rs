@@ -339,6 +339,15 @@ fn a_quorum_behind_tls_errors_is_not_reported_as_lost() {
 }
 
 #[test]
+fn a_host_name_is_not_a_certificate_error() {
+    let mut answers = three();
+    for answer in &mut answers[1..] {
+        answer.status = Err("https://certificates:2379: connection refused");
+    }
+    assert!(found(&answers, &[])[0].what.starts_with("Quorum lost"));
+}
+
+#[test]
 fn a_survivor_is_not_advised_to_restore_a_backup() {
     let mut answers = three();
     for answer in &mut answers[1..] {

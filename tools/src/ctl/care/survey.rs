@@ -7,7 +7,7 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, Endpoint, Error};
 use varve_diagnosis::{
-    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown,
+    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown, is_tls_rejection,
     leads_to_other_cluster, name_of, note_quorum, usable_urls, verify_identity,
 };
 
@@ -165,6 +165,18 @@ pub(crate) async fn look(
         let untried = context.global.endpoints.iter().filter(is_untried);
         let untried = join_all(untried.map(|url| get(url.as_str())));
         for responses in untried.await {
+            // A member that rejects the handshake at another of its URLs is running.
+            if let Err(error) = &responses.status
+                && is_tls_rejection(error)
+            {
+                let is_this = |url: &String| address(url) == address(&responses.url);
+                for seen in seen
+                    .iter_mut()
+                    .filter(|it| it.is_missing() && it.member.client_urls.iter().any(is_this))
+                {
+                    seen.status = Err(error.clone());
+                }
+            }
             let mut missing = seen.iter_mut().filter(|it| needs_endpoint(it));
             if let Some(seen) = missing.find(|it| responses.are_from(&it.member, cluster_id)) {
                 *seen = Seen {
