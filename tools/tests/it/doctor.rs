@@ -11,6 +11,8 @@ use varve_testkit::{
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
 
+mod tls;
+
 const TOP: [&str; 4] = [
     "top",
     "--interval=10ms",
@@ -275,56 +277,6 @@ fn serve_metrics(has_leader: u8) -> SocketAddr {
         }
     });
     address
-}
-
-/// The address of a server that rejects every TLS handshake.
-fn reject_handshakes() -> SocketAddr {
-    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
-    let rejecting = listener.local_addr().unwrap();
-    std::thread::spawn(move || {
-        for mut stream in listener.incoming().flatten() {
-            // The TLS alert `unknown_ca`.
-            drop(stream.write_all(&[21, 3, 3, 0, 2, 2, 48]));
-            drop(stream.read_to_end(&mut Vec::new()));
-        }
-    });
-    rejecting
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_tls_error_at_a_members_second_url_is_reported() {
-    let rejecting = reject_handshakes();
-    let urls = format!("https://{}:1,https://{rejecting}", rejecting.ip());
-    let hidden = builder().name("b").flag("advertise-client-urls", urls);
-    let servers = Server::start_cluster([builder().name("a"), hidden]).unwrap();
-    for server in &servers {
-        server.wait_ready(TIMEOUT).unwrap();
-    }
-    let ctl = Ctl::at(&format!(
-        "http://{},https://{rejecting}",
-        endpoint(&servers[0])
-    ));
-    let text = ctl
-        .run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"])
-        .out;
-    assert!(text.contains("a CA that this member trusts"), "{text}");
-}
-
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn members_behind_a_tls_error_may_have_a_quorum() {
-    let rejecting = reject_handshakes();
-    let ctl = Ctl::at(&format!("http://{},https://{rejecting}", serve_metrics(0)));
-    let text = ctl.run(&["doctor", "--command-timeout=3s"]).out;
-    assert!(
-        text.starts_with("BAD   A TLS handshake") && !text.contains("quorum"),
-        "{text}"
-    );
-    assert!(
-        text.matches("failed to read metrics").count() == 1,
-        "{text}"
-    );
 }
 
 /// As with slow DNS, only the metrics arrive, and they show a leader.

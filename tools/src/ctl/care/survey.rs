@@ -165,17 +165,17 @@ pub(crate) async fn look(
         let untried = context.global.endpoints.iter().filter(is_untried);
         let untried = join_all(untried.map(|url| get(url.as_str())));
         for responses in untried.await {
-            // A member that rejects the handshake at another of its URLs is running.
-            if let Err(error) = &responses.status
+            // A member that rejects the handshake at another of its URLs is running, unless it shares that URL.
+            let is_this = |url: &String| address(url) == address(&responses.url);
+            let mut owners = seen
+                .iter_mut()
+                .filter(|it| it.member.client_urls.iter().any(is_this));
+            if let (Err(error), Some(owner), None) =
+                (&responses.status, owners.next(), owners.next())
                 && is_tls_rejection(error)
+                && owner.is_missing()
             {
-                let is_this = |url: &String| address(url) == address(&responses.url);
-                for seen in seen
-                    .iter_mut()
-                    .filter(|it| it.is_missing() && it.member.client_urls.iter().any(is_this))
-                {
-                    seen.status = Err(error.clone());
-                }
+                owner.status = Err(error.clone());
             }
             let mut missing = seen.iter_mut().filter(|it| needs_endpoint(it));
             if let Some(seen) = missing.find(|it| responses.are_from(&it.member, cluster_id)) {
