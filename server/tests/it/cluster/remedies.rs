@@ -332,8 +332,15 @@ fn roll_forward(remedy: Remedy) {
             // The last write is acknowledged, but the WAL need not record its commit.
             group.seats[0].kill();
             zero(&database(&group));
-            let repair = advised(&mut group, 0, Remedy::Repair);
-            next(&run(&group, &repair, 1), remedy).unwrap()
+            // Depending on the files that the kill left, the member names the restore itself or through a repair.
+            group.start(0, &[0], "new");
+            assert!(!group.seats[0].wait_end().success());
+            if group.seats[0].output().contains("command: varveutl repair") {
+                let repair = advised(&mut group, 0, Remedy::Repair);
+                next(&run(&group, &repair, 1), remedy).unwrap()
+            } else {
+                advised(&mut group, 0, remedy)
+            }
         } else {
             group.seats[0].stop();
             assert!(flip(&database(&group)) > 0);
