@@ -14,7 +14,11 @@ pub(super) fn print(config: &Config) {
         Some(url) => format!("{}/console", reachable(config, url)),
         None => "run 'varvectl console' with this endpoint".to_owned(),
     };
-    tracing::info!(on_terminal = Empty, "Ready. Press Ctrl-C to stop.");
+    // Programs that start etcd on a pseudo-terminal, such as its own test framework, wait for these words.
+    tracing::info!(
+        on_terminal = Empty,
+        "Varve is ready to serve client requests. Press Ctrl-C to stop."
+    );
     for (name, value) in [
         ("Endpoint", endpoints.join(",")),
         (

@@ -128,6 +128,8 @@ fn the_server_prints_a_summary_unless_logging_is_configured() {
     );
     for line in [
         "Warning: ignoring --join-key-file: varve does not use it without --join\n".to_owned(),
+        // etcd's test framework waits for this.
+        "ready to serve client requests".to_owned(),
         format!("  Endpoint        {url}\n"),
         format!("  Data directory  {}/default.etcd\n", dir.display()),
         format!("  Console         {url}/console"),
@@ -144,7 +146,9 @@ fn the_server_prints_a_summary_unless_logging_is_configured() {
         "{text}"
     );
 
+    std::os::unix::fs::symlink(program("varve"), dir.join("etcd")).unwrap();
     for (output, line) in [
+        (Output::Terminal, format!("./etcd{}", flags.concat())),
         (Output::File, format!("{varve} --join-key-file=k")),
         (Output::Terminal, format!("{varve} --log-format json")),
         (Output::Terminal, format!("{varve} -log-outputs=stderr")),
