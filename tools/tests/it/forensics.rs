@@ -253,6 +253,24 @@ fn a_wal_can_be_passed_in_any_form() {
         );
     }
 
+    // A copy does not stand for the member beside it, whose own files would be checked instead.
+    for (file, suffix) in [(segments[0], "broken"), ("data/member/snap/db", "bak")] {
+        let copy = format!("{file}.{suffix}");
+        std::fs::copy(dir.join(file), dir.join(&copy)).unwrap();
+        for command in [
+            "verify --data-dir",
+            "repair --data-dir",
+            "promote --dry-run",
+        ] {
+            let Run { code, err, .. } = run_line(&format!("varveutl {command} {copy}"));
+            assert!(
+                code == Some(1) && err.contains("not a file that the member uses"),
+                "{command}: {err}"
+            );
+        }
+        std::fs::remove_file(dir.join(copy)).unwrap();
+    }
+
     let with_gap = [segments[0], segments[2]];
     let Run { code, err, .. } = run_in(dir, "etcd-dump-wal", &with_gap);
     assert!(
