@@ -28,7 +28,7 @@ pub use rules::{
 };
 #[doc(hidden)]
 pub use rules::{
-    PROMOTE_STANDBY, Program, check_expiry, checklist, is_misdirected, is_quorum_loss_unproven,
-    is_state_unknown, is_tls_rejection, leads_to_other_cluster, note_quorum, usable_urls,
-    verify_identity,
+    NO_LEADER_SEEN, PROMOTE_STANDBY, Program, check_expiry, checklist, is_auth_rejection,
+    is_misdirected, is_quorum_loss_unproven, is_state_unknown, is_tls_rejection,
+    leads_to_other_cluster, note_quorum, query_member, usable_urls, verify_identity,
 };

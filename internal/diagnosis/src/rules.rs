@@ -20,8 +20,10 @@ use super::units::{size_per_second, time};
 pub use certificates::check_expiry;
 pub use checklist::checklist;
 pub use identity::{Program, is_misdirected, leads_to_other_cluster, verify_identity};
-pub use members::{PROMOTE_STANDBY, is_quorum_loss_unproven};
-pub use reach::{is_state_unknown, is_tls_rejection, note_quorum, usable_urls};
+pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY, is_quorum_loss_unproven};
+pub use reach::{
+    is_auth_rejection, is_state_unknown, is_tls_rejection, note_quorum, query_member, usable_urls,
+};
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]

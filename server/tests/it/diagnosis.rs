@@ -180,7 +180,7 @@ fn with_passwords_and_then_without_quorum() {
     let mut commands: Vec<Check<'_>> = vec![(
         "doctor",
         Some(1),
-        &["has no leader", "at Raft index", "failed to read metrics"],
+        &["have no leader", "at Raft index", "failed to read metrics"],
     )];
     for command in
         REPORTS

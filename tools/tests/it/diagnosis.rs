@@ -351,7 +351,8 @@ fn members_are_merged_and_diagnosed_without_quorum() {
         "doctor to report the lost leader without logging in",
         || {
             let run = first.user("root").run(&["doctor", "--command-timeout=1s"]);
-            run.out.starts_with("BAD   The cluster has no leader\n")
+            run.out
+                .starts_with("BAD   The members that could be checked have no leader\n")
         },
     );
 }

@@ -251,6 +251,32 @@ fn unreachable_client_urls_are_not_a_lost_quorum() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_member_is_found_at_any_of_its_client_urls() {
+    let member = |name| {
+        let ip = loopback_address();
+        let open = format!("http://{ip}:{CLIENT_PORT}");
+        let urls = format!("http://{ip}:1,{open}");
+        builder()
+            .name(name)
+            .flag("listen-client-urls", open)
+            .flag("advertise-client-urls", urls)
+    };
+    let servers = Server::start_cluster(["a", "b", "c"].map(member)).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let all = "reachable: 3 of 3";
+    let doctor = at(&servers[..1]).run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"]);
+    assert!(doctor.out.contains(all), "{doctor:?}");
+    // The console's timeouts are fixed.
+    wait_for("the console's verdict", || {
+        let page = HttpRequest::get("/console/").send(servers[0].client_addr().unwrap());
+        page.unwrap().text().contains(all).then_some(())
+    });
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
 fn a_dial_that_times_out_keeps_its_cause() {
     let silent = TcpListener::bind((loopback_address(), 0)).unwrap();
     let advertised = format!("http://{}", silent.local_addr().unwrap());

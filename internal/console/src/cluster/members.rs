@@ -5,7 +5,7 @@ use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
 use varve_client::{Client, Code, Error};
 use varve_diagnosis::{
-    Examined, is_quorum_loss_unproven, is_state_unknown, name_of, note_quorum, usable_urls,
+    Examined, is_quorum_loss_unproven, is_state_unknown, name_of, note_quorum, query_member,
     verify_identity,
 };
 
@@ -59,17 +59,33 @@ pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen
     let here_id = here_id.map_or(0, |header| header.member_id);
     let list = members?;
     let cluster_id = list.header.map_or(0, |header| header.cluster_id);
-    let looks = list.members.into_iter().map(|member| {
+    let members = &list.members;
+    let looks = members.iter().map(|member| {
         let here = (member.id == here_id).then(|| here.clone());
+        let verify = move |(status, took): (Result<_, _>, _)| {
+            (
+                status.and_then(|status| verify_identity(member, cluster_id, status)),
+                took,
+            )
+        };
+        let query = move |url: String| async move {
+            match client.at(&url) {
+                Ok(client) => verify(status(&client).await),
+                Err(error) => (Err(error.to_string()), Duration::ZERO),
+            }
+        };
         async move {
             let is_here = here.is_some();
             let (status, took) = match here {
-                Some(status) => (status, took),
-                None => elsewhere(client, &member, requires_tls).await,
+                Some(status) => verify((status, took)),
+                None => query_member(member, members, requires_tls, query, |it| {
+                    it.0.as_ref().err()
+                })
+                .await
+                .unwrap_or_else(|why| (Err(why), Duration::ZERO)),
             };
-            let status = status.and_then(|status| verify_identity(&member, cluster_id, status));
             Seen {
-                member,
+                member: member.clone(),
                 is_here,
                 status,
                 took,
@@ -93,25 +109,6 @@ pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen
 async fn has_quorum(client: &Client) -> bool {
     let error = Box::pin(client.get("health")).await.err();
     error.is_none_or(|error| error.code() == Some(Code::PermissionDenied))
-}
-
-async fn elsewhere(
-    client: &Client,
-    member: &Member,
-    requires_tls: bool,
-) -> (Result<StatusResponse, String>, Duration) {
-    let urls = match usable_urls(member, requires_tls) {
-        Ok(urls) => urls,
-        Err(why) => return (Err(why), Duration::ZERO),
-    };
-    let Some(url) = urls.first() else {
-        let why = "no client URLs published".to_owned();
-        return (Err(why), Duration::ZERO);
-    };
-    match client.at(url) {
-        Ok(client) => status(&client).await,
-        Err(error) => (Err(error.to_string()), Duration::ZERO),
-    }
 }
 
 async fn status(client: &Client) -> (Result<StatusResponse, String>, Duration) {

@@ -2,7 +2,9 @@
 use std::collections::BTreeMap;
 
 use super::identity::{is_misdirected, misdirected};
-use super::reach::{is_state_unknown, is_tls_alert, is_tls_rejection, out_of_reach, plain};
+use super::reach::{
+    is_auth_rejection, is_state_unknown, is_tls_alert, is_tls_rejection, out_of_reach, plain,
+};
 use super::{Cluster, Examined, Finding};
 use crate::remedy::{Remedy, Subject};
 use crate::units::number;
@@ -13,6 +15,10 @@ pub(super) const LAG: u64 = 5_000;
 /// The advice for a learner whose voters do not respond.
 #[doc(hidden)]
 pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a learner survives, follow \"Promote the standby\" in the guide, which uses varveutl promote.";
+
+/// The summary when the voters that were not checked may have a leader among themselves.
+#[doc(hidden)]
+pub const NO_LEADER_SEEN: &str = "The members that could be checked have no leader";
 
 /// Findings about quorum and leadership.
 pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
@@ -91,28 +97,7 @@ fn is_unreachable(member: &Examined<'_>) -> bool {
 
 /// Whether the request failed for a reason that says nothing about the member's health.
 fn is_unchecked(member: &Examined<'_>) -> bool {
-    is_untrusted(member)
-        || rejects_credentials(member)
-        || member.status.is_err_and(is_state_unknown)
-}
-
-/// Whether nobody could ask it, which says nothing about the member.
-fn is_untrusted(member: &Examined<'_>) -> bool {
-    member.status.is_err_and(is_tls_rejection)
-}
-
-/// Whether it responded, but not to this user.
-fn rejects_credentials(member: &Examined<'_>) -> bool {
-    let errors = [
-        "invalid auth token",
-        "user name is empty",
-        "permission denied",
-    ];
-    let error = member
-        .status
-        .err()
-        .and_then(|why| why.strip_prefix("etcdserver: "));
-    error.is_some_and(|error| errors.contains(&error))
+    member.status.is_err_and(is_state_unknown)
 }
 
 /// Every member without a status is a bad finding. Even one that only could not be checked may be down.
@@ -125,7 +110,7 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     if let Some(found) = out_of_reach(member) {
         return Some(found);
     }
-    if is_untrusted(member) {
+    if is_tls_rejection(why) {
         let found = Finding::bad(
             format!("Member {name} could not be checked"),
             format!("Certificate verification failed, so its health is unknown: {why}."),
@@ -133,14 +118,14 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
         return Some(found.step(if why.contains("certificate has expired") {
             "Check this machine's clock. Then renew the certificate, for example with `varveutl certs renew DIR`, and replace its file."
         } else if is_tls_alert(why) {
-            "Use a valid client certificate from a CA that this member trusts."
+            "Use a valid client certificate from a CA that this member trusts, with a name that it allows."
         } else if why.contains("certificate is valid for") {
             "Issue the member a certificate that lists the host of its client URL."
         } else {
             "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl)."
         }));
     }
-    if rejects_credentials(member) {
+    if is_auth_rejection(why) {
         let found = Finding::bad(
             format!("Member {name} could not be checked"),
             format!("It rejected the credentials, so its health is unknown: {why}."),
@@ -223,11 +208,28 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
     found
 }
 
+/// Whether the voters without a status could form a quorum by themselves.
+///
+/// No error proves that a member is down. A partition, a firewall and a revoked client certificate all look the same.
+fn may_hide_quorum(members: &[Examined<'_>]) -> bool {
+    let (count, _, _) = count_voters(members);
+    let unseen = members
+        .iter()
+        .filter(|it| !it.member.is_learner && it.status.is_err());
+    unseen.count() > count / 2
+}
+
 fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding {
-    let finding = Finding::bad(
-        format!("Quorum lost: {silent} of {count} voting members unreachable"),
-        "The cluster cannot accept writes.",
-    )
+    let summary = format!("Quorum lost: {silent} of {count} voting members unreachable");
+    let finding = if may_hide_quorum(members) {
+        Finding::bad(
+            summary,
+            "This is the view from here. If they are running, they may still be serving other clients.",
+        )
+        .step("Check each of them on its own machine. A partition or a rejected client certificate can look like a failure.")
+    } else {
+        Finding::bad(summary, "The cluster cannot accept writes.")
+    }
     .step("Restart the failed members with their data directories.")
     .step("If they are permanently lost but a voter survives, follow \"Recovering from quorum loss\" in the guide on that voter, never on a learner.");
     if members.iter().any(|it| it.member.is_learner) {
@@ -238,18 +240,13 @@ fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding
 }
 
 fn leader(members: &[Examined<'_>]) -> Option<Finding> {
-    let (voters, _, _) = count_voters(members);
-    let untrusted = members
-        .iter()
-        .filter(|it| !it.member.is_learner && is_untrusted(it))
-        .count();
     Some(match *leaders(members) {
         [] => return None,
-        [0] if untrusted > voters / 2 => Finding::bad(
-            "The members that could be checked have no leader",
-            "The others are a quorum, and may still be serving.",
+        [0] if may_hide_quorum(members) => Finding::bad(
+            NO_LEADER_SEEN,
+            "They serve only serializable reads. If the others are running, they may have a quorum without them.",
         )
-        .step("Fix the certificate errors, and check again."),
+        .step("Fix the errors that prevent checking the others, and check again."),
         [0] => Finding::bad(
             "The cluster has no leader",
             "Writes and linearizable reads fail. Only serializable reads work.",

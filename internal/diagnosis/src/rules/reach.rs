@@ -1,7 +1,7 @@
 //! Which advertised client URLs a tool may use, and what it may conclude if they fail.
 use varve_proto::etcdserverpb::Member;
 
-use super::identity::is_misdirected;
+use super::identity::{is_misdirected, leads_to_other_cluster};
 use super::{Examined, Finding};
 
 const ONLY_PLAINTEXT: &str = "it advertises only plaintext URLs, which a TLS client does not use";
@@ -22,6 +22,39 @@ pub fn usable_urls(member: &Member, requires_tls: bool) -> Result<Vec<&String>, 
     Ok(urls)
 }
 
+/// Runs `query` at the member's client URLs in turn, until `error_of` finds no error in its result.
+///
+/// If all fail, it prefers a result from a server that responded. A URL that leads to another cluster ends the search,
+/// because that must be reported. Fails if the member has no usable URL.
+#[doc(hidden)]
+pub async fn query_member<T, F: Future<Output = T>>(
+    member: &Member,
+    members: &[Member],
+    requires_tls: bool,
+    query: impl Fn(String) -> F,
+    error_of: fn(&T) -> Option<&String>,
+) -> Result<T, String> {
+    let is_shared = |url: &&String| {
+        let mut others = members.iter().filter(|it| it.id != member.id);
+        others.any(|it| it.client_urls.contains(url))
+    };
+    let (shared, own): (Vec<_>, Vec<_>) = usable_urls(member, requires_tls)?
+        .into_iter()
+        .partition(is_shared);
+    let mut failures = Vec::new();
+    // A shared URL, such as localhost or a load balancer, may lead to any member.
+    for url in if own.is_empty() { shared } else { own } {
+        let result = query(url.clone()).await;
+        if error_of(&result).is_none_or(|error| leads_to_other_cluster(error)) {
+            return Ok(result);
+        }
+        failures.push(result);
+    }
+    let is_unreachable = |it: &T| error_of(it).is_some_and(|error| !is_state_unknown(error));
+    let best = failures.into_iter().min_by_key(is_unreachable);
+    best.ok_or_else(|| "no client URLs published".to_owned())
+}
+
 /// Rewrites a member's error after a linearizable read has disproved [`is_quorum_loss_unproven`](crate::is_quorum_loss_unproven).
 #[doc(hidden)]
 pub fn note_quorum(member: &Member, error: &mut String) {
@@ -30,17 +63,37 @@ pub fn note_quorum(member: &Member, error: &mut String) {
     }
 }
 
-/// Whether an error concerns the route to a member, which may be healthy.
+/// Whether an error concerns the route to a member or the caller's credentials, so that the member may be healthy.
 #[doc(hidden)]
 pub fn is_state_unknown(error: &str) -> bool {
-    is_misdirected(error) || is_out_of_reach(error)
+    is_misdirected(error)
+        || is_out_of_reach(error)
+        || is_tls_rejection(error)
+        || is_auth_rejection(error)
+}
+
+/// Whether the server responded, but not to this user.
+#[doc(hidden)]
+pub fn is_auth_rejection(error: &str) -> bool {
+    let error = error.strip_prefix("etcdserver: ").unwrap_or_default();
+    [
+        "invalid auth token",
+        "user name is empty",
+        "permission denied",
+        "authentication failed",
+    ]
+    .iter()
+    .any(|it| error.starts_with(it))
 }
 
 /// Whether either side rejected the other's TLS handshake. The server is then running, and may be healthy.
 #[doc(hidden)]
 pub fn is_tls_rejection(error: &str) -> bool {
     // The error includes the URL, which cannot contain these phrases because they have spaces.
-    is_tls_alert(error) || error.contains("x509: ") || error.contains("invalid peer certificate")
+    is_tls_alert(error)
+        || error.starts_with("x509: ")
+        || error.contains(" x509: ")
+        || error.contains("invalid peer certificate")
 }
 
 /// Whether the server rejected this client's handshake.

@@ -340,11 +340,42 @@ fn a_quorum_behind_tls_errors_is_not_reported_as_lost() {
 
 #[test]
 fn a_host_name_is_not_a_certificate_error() {
-    let mut answers = three();
-    for answer in &mut answers[1..] {
-        answer.status = Err("https://certificates:2379: connection refused");
+    for error in [
+        "https://certificates:2379: connection refused",
+        "unix://x509: connection refused",
+    ] {
+        let mut answers = three();
+        for answer in &mut answers[1..] {
+            answer.status = Err(error);
+        }
+        assert!(found(&answers, &[])[0].what.starts_with("Quorum lost"));
     }
-    assert!(found(&answers, &[])[0].what.starts_with("Quorum lost"));
+}
+
+#[test]
+fn no_error_proves_that_an_unseen_quorum_is_down() {
+    let errors = [
+        REFUSED,
+        "closed before the HTTP/2 handshake",
+        "x509: signature verification failed",
+        "etcdserver: permission denied",
+        "its client URL leads to member 1",
+    ];
+    for (second, third) in errors.iter().flat_map(|a| errors.map(|b| (*a, b))) {
+        let mut answers = three();
+        answers[0].status.as_mut().unwrap().leader = 0;
+        (answers[1].status, answers[2].status) = (Err(second), Err(third));
+        let found = found(&answers, &[]);
+        assert!(found[0].why.contains("are running, they may"), "{found:?}");
+        assert!(!texts(&found).contains(&"The cluster has no leader"));
+    }
+    // One of two voters has no quorum by itself.
+    let mut answers = three();
+    answers[1].status = Err(REFUSED);
+    assert_eq!(
+        found(&answers[..2], &[])[0].why,
+        "The cluster cannot accept writes."
+    );
 }
 
 #[test]

@@ -15,8 +15,8 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
 use varve_diagnosis::{
-    Examined, Finding, Metrics, PROMOTE_STANDBY, checklist, diagnose_with_space, is_tls_rejection,
-    lacks_quorum, unassessed_disks, usable_urls,
+    Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, checklist, diagnose_with_space,
+    is_tls_rejection, lacks_quorum, unassessed_disks, usable_urls,
 };
 
 use super::survey::{self, Seen};
@@ -308,7 +308,7 @@ async fn report_without_members(
     };
     let mut outage = match (lacks_leader, has_only_learners) {
         (true, true) => leaderless("Only learners responded, and they have no leader; the voters may still be serving"),
-        (true, false) => leaderless("The cluster has no leader")
+        (true, false) => leaderless(NO_LEADER_SEEN)
             .step("List every member in --endpoints, because those that responded may only be partitioned from the others.")
             .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter."),
         _ if has_timed_out => Finding::bad(

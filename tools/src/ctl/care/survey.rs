@@ -7,8 +7,8 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::{Client, Code, Endpoint, Error};
 use varve_diagnosis::{
-    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown, is_tls_rejection,
-    leads_to_other_cluster, name_of, note_quorum, usable_urls, verify_identity,
+    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown,
+    leads_to_other_cluster, name_of, note_quorum, query_member, verify_identity,
 };
 
 use crate::ctl::context::{Context, checked};
@@ -137,7 +137,7 @@ pub(super) async fn members(client: &Client) -> Result<MemberListResponse, Failu
     checked(client, answer)
 }
 
-/// Queries every member at its client URL, or else at an endpoint that leads to it, such as a forwarded port.
+/// Queries every member at its client URLs, or else at an endpoint that leads to it, such as a forwarded port.
 pub(crate) async fn look(
     context: &Context,
     client: &Client,
@@ -145,13 +145,16 @@ pub(crate) async fn look(
     list: &MemberListResponse,
 ) -> Vec<Seen> {
     let cluster_id = list.header.map_or(0, |header| header.cluster_id);
-    let get = |url| Responses::get(context, client, http, url);
     let looks = list.members.iter().map(|member| async move {
-        let responses = match usable_urls(member, http.requires_tls()) {
-            Ok(urls) => get(urls.first().copied().map_or("", String::as_str)).await,
-            Err(why) => Responses::failed(why),
+        let query = |url: String| async move {
+            let responses = Responses::get(context, client, http, &url).await;
+            responses.attribute(member, cluster_id)
         };
-        responses.attribute(member, cluster_id)
+        query_member(member, &list.members, http.requires_tls(), query, |it| {
+            it.status.as_ref().err()
+        })
+        .await
+        .unwrap_or_else(|why| Responses::failed(why).attribute(member, cluster_id))
     });
     let mut seen = join_all(looks).await;
 
@@ -163,20 +166,8 @@ pub(crate) async fn look(
     if seen.iter().any(needs_endpoint) {
         let is_untried = |url: &&String| seen.iter().all(|it| address(&it.url) != address(url));
         let untried = context.global.endpoints.iter().filter(is_untried);
-        let untried = join_all(untried.map(|url| get(url.as_str())));
+        let untried = join_all(untried.map(|url| Responses::get(context, client, http, url)));
         for responses in untried.await {
-            // A member that rejects the handshake at another of its URLs is running, unless it shares that URL.
-            let is_this = |url: &String| address(url) == address(&responses.url);
-            let mut owners = seen
-                .iter_mut()
-                .filter(|it| it.member.client_urls.iter().any(is_this));
-            if let (Err(error), Some(owner), None) =
-                (&responses.status, owners.next(), owners.next())
-                && is_tls_rejection(error)
-                && owner.is_missing()
-            {
-                owner.status = Err(error.clone());
-            }
             let mut missing = seen.iter_mut().filter(|it| needs_endpoint(it));
             if let Some(seen) = missing.find(|it| responses.are_from(&it.member, cluster_id)) {
                 *seen = Seen {

@@ -30,17 +30,14 @@ fn a_tls_error_at_a_members_second_url_counts_unless_it_is_shared() {
         let urls = format!("https://{}:1,https://{rejecting}", rejecting.ip());
         let mut first = builder().name("a");
         if is_shared {
-            first = first.flag("advertise-client-urls", urls.clone());
+            first = first.flag("advertise-client-urls", format!("https://{rejecting}"));
         }
         let hidden = builder().name("b").flag("advertise-client-urls", urls);
         let servers = Server::start_cluster([first, hidden]).unwrap();
         for server in &servers {
             server.wait_ready(TIMEOUT).unwrap();
         }
-        let ctl = Ctl::at(&format!(
-            "http://{},https://{rejecting}",
-            endpoint(&servers[0])
-        ));
+        let ctl = Ctl::at(&format!("http://{}", endpoint(&servers[0])));
         let text = ctl
             .run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"])
             .out;

@@ -141,12 +141,7 @@ impl Servers {
 
         let members = servers.views.iter().flat_map(|view| &view.members);
         let advertised = members
-            .filter_map(|member| {
-                usable_urls(member, http.requires_tls())
-                    .ok()?
-                    .first()
-                    .copied()
-            })
+            .flat_map(|member| usable_urls(member, http.requires_tls()).unwrap_or_default())
             .filter(is_new)
             .filter_map(|url| Probe::new(context, http, url, false).ok());
         let advertised = advertised.collect();
