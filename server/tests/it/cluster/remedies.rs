@@ -325,17 +325,16 @@ fn with_later_write() -> Group {
 }
 
 fn roll_forward(remedy: Remedy) {
-    for is_lost in [false, true] {
+    // Up to four zeroed pages look like an interrupted creation, so that the database is missing rather than corrupt.
+    const NEW_BYTES: usize = 4 * 4096;
+    for zeros in [None, Some(NEW_BYTES), Some(1 << 20)] {
         let mut group = with_later_write();
         let last = revision(&group);
-        let command = if is_lost {
+        let command = if let Some(len) = zeros {
             // The last write is acknowledged, but the WAL need not record its commit.
             group.seats[0].kill();
-            zero(&database(&group));
-            // Depending on the files that the kill left, the member names the restore itself or through a repair.
-            group.start(0, &[0], "new");
-            assert!(!group.seats[0].wait_end().success());
-            if group.seats[0].output().contains("command: varveutl repair") {
+            std::fs::write(database(&group), vec![0; len]).unwrap();
+            if len == NEW_BYTES {
                 let repair = advised(&mut group, 0, Remedy::Repair);
                 next(&run(&group, &repair, 1), remedy).unwrap()
             } else {
