@@ -21,7 +21,8 @@ impl Hidden {
             .remove(LocalModes::ECHO | LocalModes::ISIG);
         // Hands over what was typed, as the Enter key does.
         hidden.special_codes[SpecialCodeIndex::VEOL] = INTERRUPT;
-        tcsetattr(io::stdin(), OptionalActions::Flush, &hidden)?;
+        // Flushing would discard a password that was pasted, or sent by a program, before the prompt.
+        tcsetattr(io::stdin(), OptionalActions::Now, &hidden)?;
         Ok(Self(before))
     }
 }
@@ -29,19 +30,20 @@ impl Hidden {
 impl Drop for Hidden {
     fn drop(&mut self) {
         // The terminal is gone if this fails.
-        let _gone = tcsetattr(io::stdin(), OptionalActions::Flush, &self.0);
+        let _gone = tcsetattr(io::stdin(), OptionalActions::Now, &self.0);
     }
 }
 
 /// Asks for a password, which is not shown while it is typed.
 pub(crate) fn ask(prompt: &str) -> io::Result<String> {
+    // The reply can follow the prompt at once, so the echo must already be off.
+    let hidden = io::stdin().is_terminal().then(Hidden::begin).transpose()?;
     let mut terminal = io::stderr();
     write!(terminal, "{prompt}")?;
     terminal.flush()?;
-    if !io::stdin().is_terminal() {
+    let Some(hidden) = hidden else {
         return read();
-    }
-    let hidden = Hidden::begin()?;
+    };
     let mut typed = Vec::new();
     for byte in io::stdin().lock().bytes() {
         match byte? {
