@@ -264,7 +264,7 @@ fn a_wal_can_be_passed_in_any_form() {
         ] {
             let Run { code, err, .. } = run_line(&format!("varveutl {command} {copy}"));
             assert!(
-                code == Some(1) && err.contains("not a file that the member uses"),
+                code == Some(1) && err.contains("not the member's current"),
                 "{command}: {err}"
             );
         }

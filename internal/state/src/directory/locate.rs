@@ -21,9 +21,6 @@ pub use content::{HEAD_BYTES, Kind, Packing, identify};
 /// The file that every LSM store has.
 const MANIFEST: &str = "manifest";
 
-/// Marks a damaged file that a member has set aside.
-const BROKEN_SUFFIX: &str = ".broken";
-
 /// What a path is.
 #[derive(Clone, Debug)]
 pub struct Located {
@@ -90,8 +87,8 @@ impl Located {
     /// The data directory that the path is or lies in, for a tool that needs all of a member's files.
     pub fn require_data_dir(&self) -> io::Result<&Path> {
         match (&self.data_dir, self.kind) {
-            (Some(dir), _) if self.is_stray_file() => Err(io::Error::other(format!(
-                "{} is not a file that the member uses; for the member's own data, pass {}",
+            (Some(dir), _) if !self.stands_for(dir) => Err(io::Error::other(format!(
+                "{} is not the member's current database or WAL; to use those, pass {}",
                 self.path.display(),
                 dir.display()
             ))),
@@ -104,15 +101,24 @@ impl Located {
         }
     }
 
-    /// Whether this is a copy such as `db.bak`, which a tool that works on the whole member would never read.
-    fn is_stray_file(&self) -> bool {
-        let is_used = |path: &Path| {
-            let name = path.file_name().unwrap_or_default().to_string_lossy();
-            !name.ends_with(BROKEN_SUFFIX) && kind_by_name(&name).is_some()
-        };
-        self.path.is_file()
-            && !is_used(&self.path)
-            && !self.path.canonicalize().is_ok_and(|it| is_used(&it))
+    /// Whether a tool that works on `data_dir` reads this path. It would never read a copy such as `db.bak`.
+    fn stands_for(&self, data_dir: &Path) -> bool {
+        let [wal, snap] = [WAL, SNAP].map(|name| data_dir.join(MEMBER).join(name));
+        let mut used = vec![snap.join(DB), snap.join(LSM)];
+        used.extend(locate(&snap.join(LSM)).and_then(|it| it.lsm_store()));
+        let names = names_in(&wal).into_iter().flatten();
+        used.extend(
+            names
+                .filter(|name| SegmentName::parse(name).is_some())
+                .map(|name| wal.join(name)),
+        );
+        used.extend([wal, snap]);
+        let mut used = used.iter().flat_map(|path| path.canonicalize());
+        matches!(self.kind, Kind::DataDir | Kind::MemberDir)
+            || self
+                .path
+                .canonicalize()
+                .is_ok_and(|path| used.any(|it| it == path))
     }
 
     /// The store that an [`LsmStore`](Kind::LsmStore) path is, or the current one of those that it holds.
@@ -207,7 +213,7 @@ fn kind_of(path: &Path) -> io::Result<Kind> {
 
 /// The kind of a file that has one of the names that a member uses.
 fn kind_by_name(name: &str) -> Option<Kind> {
-    let name = name.strip_suffix(BROKEN_SUFFIX).unwrap_or(name);
+    let name = name.strip_suffix(".broken").unwrap_or(name);
     if SegmentName::parse(name).is_some() {
         Some(Kind::WalSegment)
     } else if SnapName::parse(name).is_some() {

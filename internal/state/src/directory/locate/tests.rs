@@ -33,9 +33,26 @@ fn every_path_in_a_member_finds_its_directories() {
         let found = locate(&root.path().join(below)).unwrap();
         let real = |path: Option<PathBuf>| path.unwrap().canonicalize().unwrap();
         assert_eq!(found.kind, kind, "{below}");
+        found.require_data_dir().unwrap();
         assert_eq!(real(found.data_dir), real(Some(root.path().into())));
         assert_eq!(real(found.wal), real(Some(member.join("wal"))));
         assert_eq!(real(found.snap), real(Some(member.join("snap"))));
+    }
+
+    for stray in [
+        "backup.snap.db",
+        "lsm.bak/0000000000000001/manifest",
+        "lsm/0000000000000000/manifest",
+    ] {
+        write(&member.join("snap").join(stray), b"");
+        let path = member
+            .join("snap")
+            .join(stray.trim_end_matches("/manifest"));
+        let error = locate(&path).unwrap().require_data_dir().unwrap_err();
+        assert!(
+            error.to_string().contains("not the member's current"),
+            "{error}"
+        );
     }
 
     let copy = root.path().join("member.old");
