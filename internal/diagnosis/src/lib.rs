@@ -30,5 +30,5 @@ pub use rules::{
 pub use rules::{
     NO_LEADER_SEEN, PROMOTE_STANDBY, Program, check_expiry, checklist, is_auth_rejection,
     is_misdirected, is_quorum_loss_unproven, is_state_unknown, is_tls_rejection,
-    leads_to_other_cluster, note_quorum, query_member, usable_urls, verify_identity,
+    leads_to_other_cluster, note_quorum, own_urls, query_member, usable_urls, verify_identity,
 };

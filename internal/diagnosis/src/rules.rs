@@ -22,7 +22,8 @@ pub use checklist::checklist;
 pub use identity::{Program, is_misdirected, leads_to_other_cluster, verify_identity};
 pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY, is_quorum_loss_unproven};
 pub use reach::{
-    is_auth_rejection, is_state_unknown, is_tls_rejection, note_quorum, query_member, usable_urls,
+    is_auth_rejection, is_state_unknown, is_tls_rejection, note_quorum, own_urls, query_member,
+    usable_urls,
 };
 
 /// A member, and what it says of itself.

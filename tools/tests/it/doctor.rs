@@ -268,6 +268,7 @@ fn a_member_is_found_at_any_of_its_client_urls() {
     let all = "reachable: 3 of 3";
     let doctor = at(&servers[..1]).run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"]);
     assert!(doctor.out.contains(all), "{doctor:?}");
+    assert_eq!(doctor.out.matches(":1 could not be checked").count(), 3);
     // The console's timeouts are fixed.
     wait_for("the console's verdict", || {
         let page = HttpRequest::get("/console/").send(servers[0].client_addr().unwrap());

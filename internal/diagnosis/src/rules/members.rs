@@ -246,7 +246,8 @@ fn leader(members: &[Examined<'_>]) -> Option<Finding> {
             NO_LEADER_SEEN,
             "They serve only serializable reads. If the others are running, they may have a quorum without them.",
         )
-        .step("Fix the errors that prevent checking the others, and check again."),
+        .step("Check on the others' own machines that they are running and can connect through their peer URLs.")
+        .step("Fix the errors that prevent checking them from here, and check again."),
         [0] => Finding::bad(
             "The cluster has no leader",
             "Writes and linearizable reads fail. Only serializable reads work.",

@@ -22,7 +22,25 @@ pub fn usable_urls(member: &Member, requires_tls: bool) -> Result<Vec<&String>, 
     Ok(urls)
 }
 
-/// Runs `query` at the member's client URLs in turn, until `error_of` finds no error in its result.
+/// The member's [`usable_urls`]. It omits those that other `members` advertise too, such as localhost or a load balancer,
+/// unless that leaves none.
+#[doc(hidden)]
+pub fn own_urls<'a>(
+    member: &'a Member,
+    members: &[Member],
+    requires_tls: bool,
+) -> Result<Vec<&'a String>, String> {
+    let is_shared = |url: &&String| {
+        let mut others = members.iter().filter(|it| it.id != member.id);
+        others.any(|it| it.client_urls.contains(url))
+    };
+    let (shared, own): (Vec<_>, Vec<_>) = usable_urls(member, requires_tls)?
+        .into_iter()
+        .partition(is_shared);
+    Ok(if own.is_empty() { shared } else { own })
+}
+
+/// Runs `query` at the member's [`own_urls`] in turn, until `error_of` finds no error in its result.
 ///
 /// If all fail, it prefers a result from a server that responded. A URL that leads to another cluster ends the search,
 /// because that must be reported. Fails if the member has no usable URL.
@@ -34,16 +52,8 @@ pub async fn query_member<T, F: Future<Output = T>>(
     query: impl Fn(String) -> F,
     error_of: fn(&T) -> Option<&String>,
 ) -> Result<T, String> {
-    let is_shared = |url: &&String| {
-        let mut others = members.iter().filter(|it| it.id != member.id);
-        others.any(|it| it.client_urls.contains(url))
-    };
-    let (shared, own): (Vec<_>, Vec<_>) = usable_urls(member, requires_tls)?
-        .into_iter()
-        .partition(is_shared);
     let mut failures = Vec::new();
-    // A shared URL, such as localhost or a load balancer, may lead to any member.
-    for url in if own.is_empty() { shared } else { own } {
+    for url in own_urls(member, members, requires_tls)? {
         let result = query(url.clone()).await;
         if error_of(&result).is_none_or(|error| leads_to_other_cluster(error)) {
             return Ok(result);

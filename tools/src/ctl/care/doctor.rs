@@ -309,7 +309,7 @@ async fn report_without_members(
     let mut outage = match (lacks_leader, has_only_learners) {
         (true, true) => leaderless("Only learners responded, and they have no leader; the voters may still be serving"),
         (true, false) => leaderless(NO_LEADER_SEEN)
-            .step("List every member in --endpoints, because those that responded may only be partitioned from the others.")
+            .step("Check every other member, through --endpoints or on its own machine, because those that responded may only be partitioned from the others.")
             .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter."),
         _ if has_timed_out => Finding::bad(
             "The cluster did not respond in time",

@@ -81,7 +81,7 @@ impl Alarm {
         if failed.is_empty() {
             return Ok(());
         }
-        let text = "failed to free space on some members, so their alarms stay active";
+        let text = "failed to free space on some members, so any alarms of theirs stay active";
         Err(Failure::new(Exit::Error, text))
     }
 }

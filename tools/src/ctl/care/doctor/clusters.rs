@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest};
 use varve_client::{Client, Code, Error};
-use varve_diagnosis::{Finding, Metrics, name_of, usable_urls};
+use varve_diagnosis::{Finding, Metrics, name_of, own_urls};
 
 use crate::ctl::care::survey::{Seen, address, proves_quorum};
 use crate::ctl::context::Context;
@@ -112,10 +112,12 @@ impl Conflict {
     }
 }
 
-/// A given endpoint that did not return its status.
+/// A URL that did not return its status.
 #[derive(Debug)]
 struct Unidentified {
     url: String,
+    /// Whether the URL is in `--endpoints`.
+    is_given: bool,
     error: String,
     /// From its metrics, which need no credentials.
     member_id: Option<u64>,
@@ -139,9 +141,13 @@ impl Servers {
         }
         let mut probes = servers.add(probes).await;
 
-        let members = servers.views.iter().flat_map(|view| &view.members);
-        let advertised = members
-            .flat_map(|member| usable_urls(member, http.requires_tls()).unwrap_or_default())
+        let lists = servers.views.iter().map(|view| &view.members);
+        let advertised = lists
+            .flat_map(|list| {
+                list.iter()
+                    .map(|it| own_urls(it, list, http.requires_tls()))
+            })
+            .flat_map(Result::unwrap_or_default)
             .filter(is_new)
             .filter_map(|url| Probe::new(context, http, url, false).ok());
         let advertised = advertised.collect();
@@ -161,14 +167,13 @@ impl Servers {
     /// Runs the probes, and returns one for each view that was added.
     async fn add<'a>(&mut self, mut probes: Vec<Probe<'a>>) -> Vec<Probe<'a>> {
         let mut outcomes = join_all(probes.iter().map(Probe::view)).await.into_iter();
-        probes.retain(|probe| match outcomes.next() {
+        probes.retain(|_| match outcomes.next() {
             Some(Ok(view)) => {
                 self.views.push(view);
                 true
             }
             outcome => {
-                let failure = outcome.and_then(Result::err);
-                self.unidentified.extend(failure.filter(|_| probe.is_given));
+                self.unidentified.extend(outcome.and_then(Result::err));
                 false
             }
         });
@@ -206,7 +211,7 @@ impl Servers {
         std::iter::once(finding).chain(states).collect()
     }
 
-    /// Reports the given endpoints that the checks of the listed members do not cover.
+    /// Reports the URLs that the checks of the listed members do not cover.
     pub(super) fn unchecked(&self, seen: &[Seen]) -> Vec<Finding> {
         // A gRPC proxy lists itself, without an ID, instead of the members.
         let is_listed = |id| seen.iter().any(|it| [0, id].contains(&it.member.id));
@@ -225,12 +230,18 @@ impl Servers {
         for endpoint in &self.unidentified {
             let url = &endpoint.url;
             let is_reported = seen.iter().any(|it| {
-                let mut urls = it.member.client_urls.iter();
-                it.status.is_err() && urls.any(|own| address(own) == address(url))
+                it.status.is_err() && address(&it.url) == address(url)
+                    || it.bypassed.is_some()
+                        && !endpoint.is_given
+                        && it.member.client_urls.contains(url)
             });
             match endpoint.member_id {
-                Some(id) if !is_listed(id) => findings.push(unlisted(url, id)),
+                Some(id) if endpoint.is_given && !is_listed(id) => findings.push(unlisted(url, id)),
                 _ if is_reported => {}
+                _ if !endpoint.is_given => findings.push(Finding::note(
+                    format!("The advertised client URL {url} could not be checked"),
+                    format!("Failed to get its status: {}.", endpoint.error),
+                )),
                 _ => findings.push(Finding::note(
                     format!("Endpoint {url} could not be identified"),
                     format!("Failed to get its status: {}.", endpoint.error),
@@ -315,6 +326,7 @@ impl<'a> Probe<'a> {
     async fn view(&self) -> Result<View, Unidentified> {
         let failed = |error: Error, member_id| Unidentified {
             url: self.url.clone(),
+            is_given: self.is_given,
             error: words(&error),
             member_id,
         };
