@@ -111,7 +111,7 @@ impl ServerFlags {
         // Unlike the server's, these paths need not be UTF-8.
         member.data_dir = typed.data_dir.map_or(member.data_dir, Path::to_owned);
         member.wal_dir = typed.wal_dir.map(Path::to_owned).or(member.wal_dir);
-        let start = self.start(typed);
+        let start = self.start(typed, &member.data_dir);
         Ok(Derived {
             flags,
             member,
@@ -119,11 +119,16 @@ impl ServerFlags {
         })
     }
 
-    fn start(&self, typed: &Typed<'_>) -> String {
+    fn start(&self, typed: &Typed<'_>, data_dir: &Path) -> String {
         let word = |(name, text): (&'static str, Option<&str>)| {
             (name, text.map(|text| shell::word(text.as_bytes())))
         };
-        let dirs = [("data-dir", typed.data_dir), ("wal-dir", typed.wal_dir)];
+        // The default depends on --name, so the member's usual flags could select another, empty directory.
+        let is_needed = typed.data_dir.is_some() || self.config_file.is_none();
+        let dirs = [
+            ("data-dir", is_needed.then_some(data_dir)),
+            ("wal-dir", typed.wal_dir),
+        ];
         let texts = typed.texts.iter().copied();
         let Some(file) = &self.config_file else {
             let dirs = dirs.map(|(name, dir)| (name, dir.map(shell::path)));
