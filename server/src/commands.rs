@@ -12,6 +12,7 @@ mod help;
 mod preflight;
 
 use clap::CommandFactory as _;
+use varve_settings::hints::runs_as_etcd;
 
 use crate::config::Config;
 
@@ -27,7 +28,9 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
         "grpc-proxy" => grpc_proxy::run,
         "help" => print_help,
         // In a pipe, `-h` lists every flag, as etcd's does.
-        "-h" if std::io::stdout().is_terminal() => |_: &[OsString]| print_help(&[]),
+        "-h" if std::io::stdout().is_terminal() && !runs_as_etcd() => {
+            |_: &[OsString]| print_help(&[])
+        }
         "preflight" => preflight::run,
         _ => return None,
     };

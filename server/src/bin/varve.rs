@@ -7,7 +7,6 @@
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
 use std::process::{Command, ExitCode};
 
 use tracing::field::Empty;
@@ -94,7 +93,7 @@ fn main() -> ExitCode {
         typed.contains(&flag) || std::env::var_os(variable).is_some_and(|value| !value.is_empty())
     };
     // The configuration does not show these flags if it is invalid, or if a file overrides them.
-    let is_plain = hints::are_shown() && !runs_as_etcd() && !LOG_FLAGS.into_iter().any(is_set);
+    let is_plain = hints::are_shown() && !LOG_FLAGS.into_iter().any(is_set);
     match parsed {
         Ok(Parsed::Run(mut run)) => {
             if is_plain && !run.config.has_log_settings {
@@ -124,17 +123,10 @@ fn main() -> ExitCode {
     }
 }
 
-/// Whether this program was started under etcd's name, by a caller that may parse its output.
-fn runs_as_etcd() -> bool {
-    let program = PathBuf::from(std::env::args_os().next().unwrap_or_default());
-    let name = program.file_name().unwrap_or_default();
-    name.as_encoded_bytes().starts_with(b"etcd")
-}
-
 /// Moves Varve's line of `--version` to the end if this program runs as `etcd`, because scripts read the first line.
 fn as_invoked(text: String) -> String {
     match text.split_once('\n') {
-        Some((own, etcd)) if own.starts_with("varve Version:") && runs_as_etcd() => {
+        Some((own, etcd)) if own.starts_with("varve Version:") && hints::runs_as_etcd() => {
             format!("{etcd}{own}\n")
         }
         _ => text,

@@ -295,6 +295,40 @@ fn ignored_arguments_get_a_warning() {
 }
 
 #[test]
+#[ignore = "needs the program script"]
+fn etcds_names_get_no_hints() {
+    let shell = Shell::new();
+    for (own, name, args) in [
+        ("varve", "etcd", "-h"),
+        ("varvectl", "etcdctl", "backup"),
+        ("varveutl", "etcdutl", "put a b"),
+    ] {
+        std::os::unix::fs::symlink(program(own), shell.dir.path().join(name)).unwrap();
+        let line = format!("./{name} {args}");
+        assert_eq!(
+            shell.run(Output::Terminal, &line),
+            shell.run(Output::File, &line)
+        );
+    }
+}
+
+#[test]
+#[ignore = "needs the program script from util-linux"]
+fn a_password_can_be_typed_before_its_prompt() {
+    let server = Etcd::varve();
+    let shell = Shell::of(&server);
+    // `read` returns once the terminal has the input.
+    let line =
+        r"printf 'go\nsecret\nsecret\n' | script -qec 'read go; varvectl user add root' /dev/null";
+    shell.check(line, 0, "User root created");
+    shell.check(
+        "varvectl auth enable && varvectl --user root:secret put a b",
+        0,
+        "OK",
+    );
+}
+
+#[test]
 fn every_program_accepts_version_and_help() {
     let shell = Shell::new();
     for program in [
@@ -362,6 +396,11 @@ fn restore_and_verify_accept_a_snapshot_file() {
             "varveutl --data-dir d restore s.zst && varveutl verify d",
             0,
             "OK: ",
+        ),
+        (
+            "varveutl restore s.db --name n",
+            0,
+            "varve --data-dir n.etcd --name n\n",
         ),
         ("varveutl restore bad.db --data-dir e", 1, "sha256"),
         // Each of these asks for more than the snapshot holds.
