@@ -45,6 +45,10 @@ impl Etcd {
 
     /// Starts an etcd process.
     pub(crate) fn start(binary: &Path) -> Self {
+        Self::start_with(binary, &[])
+    }
+
+    pub(crate) fn start_with(binary: &Path, flags: &[&str]) -> Self {
         let permit = ClusterPermit::acquire();
         let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
         let ip = loopback_address();
@@ -61,7 +65,8 @@ impl Etcd {
                 &client,
                 &peer,
             ))
-            .arg(format!("--initial-cluster=default={peer}"));
+            .arg(format!("--initial-cluster=default={peer}"))
+            .args(flags);
         let mut process = Process::spawn(&mut command, dir.path().join("log")).unwrap();
         process
             .wait_until(TIMEOUT, |_| is_healthy(address))

@@ -11,6 +11,7 @@ use varve_testkit::{
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
 
+mod login;
 mod tls;
 
 const TOP: [&str; 4] = [
@@ -265,14 +266,15 @@ fn a_member_is_found_at_any_of_its_client_urls() {
     for server in &servers {
         server.wait_ready(TIMEOUT).unwrap();
     }
-    let all = "reachable: 3 of 3";
     let doctor = at(&servers[..1]).run(&["doctor", "--dial-timeout=1m", "--command-timeout=1m"]);
-    assert!(doctor.out.contains(all), "{doctor:?}");
+    assert!(doctor.out.contains("reachable: 3 of 3"), "{doctor:?}");
     assert_eq!(doctor.out.matches(":1 could not be checked").count(), 3);
     // The console's timeouts are fixed.
     wait_for("the console's verdict", || {
         let page = HttpRequest::get("/console/").send(servers[0].client_addr().unwrap());
-        page.unwrap().text().contains(all).then_some(())
+        let page = page.unwrap();
+        let has = |text| page.text().contains(text);
+        (has("follower") && !has("could not be checked") && !has("unreachable")).then_some(())
     });
 }
 

@@ -398,9 +398,9 @@ fn restore_and_verify_accept_a_snapshot_file() {
             "OK: ",
         ),
         (
-            "varveutl restore s.db --name n",
+            "rm -r default.etcd && varveutl restore s.db",
             0,
-            "varve --data-dir n.etcd --name n\n",
+            "varve --data-dir default.etcd\n",
         ),
         ("varveutl restore bad.db --data-dir e", 1, "sha256"),
         // Each of these asks for more than the snapshot holds.

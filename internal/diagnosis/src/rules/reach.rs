@@ -1,7 +1,7 @@
 //! Which advertised client URLs a tool may use, and what it may conclude if they fail.
 use varve_proto::etcdserverpb::Member;
 
-use super::identity::{is_misdirected, leads_to_other_cluster};
+use super::identity::is_misdirected;
 use super::{Examined, Finding};
 
 const ONLY_PLAINTEXT: &str = "it advertises only plaintext URLs, which a TLS client does not use";
@@ -42,8 +42,8 @@ pub fn own_urls<'a>(
 
 /// Runs `query` at the member's [`own_urls`] in turn, until `error_of` finds no error in its result.
 ///
-/// If all fail, it prefers a result from a server that responded. A URL that leads to another cluster ends the search,
-/// because that must be reported. Fails if the member has no usable URL.
+/// If all fail, it prefers a rejection, which may come from the member. A response from another server says least about it.
+/// Fails if the member has no usable URL.
 #[doc(hidden)]
 pub async fn query_member<T, F: Future<Output = T>>(
     member: &Member,
@@ -55,13 +55,13 @@ pub async fn query_member<T, F: Future<Output = T>>(
     let mut failures = Vec::new();
     for url in own_urls(member, members, requires_tls)? {
         let result = query(url.clone()).await;
-        if error_of(&result).is_none_or(|error| leads_to_other_cluster(error)) {
+        if error_of(&result).is_none() {
             return Ok(result);
         }
         failures.push(result);
     }
-    let is_unreachable = |it: &T| error_of(it).is_some_and(|error| !is_state_unknown(error));
-    let best = failures.into_iter().min_by_key(is_unreachable);
+    let rank = |it: &T| error_of(it).map(|error| (is_misdirected(error), !is_state_unknown(error)));
+    let best = failures.into_iter().min_by_key(rank);
     best.ok_or_else(|| "no client URLs published".to_owned())
 }
 

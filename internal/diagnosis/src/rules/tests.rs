@@ -353,6 +353,27 @@ fn a_host_name_is_not_a_certificate_error() {
 }
 
 #[test]
+fn another_server_at_one_url_does_not_hide_the_error_at_another() {
+    for [best, other] in [
+        [REFUSED, "its client URL leads to member 1"],
+        [REFUSED, "its client URL leads to a different cluster"],
+        ["x509: signature verification failed", REFUSED],
+    ] {
+        for errors in [[best, other], [other, best]] {
+            // Each URL is its own error.
+            let member = Member {
+                client_urls: errors.map(String::from).into(),
+                ..Member::default()
+            };
+            let query = query_member(&member, &[], false, std::future::ready, |it| Some(it));
+            let result = std::pin::pin!(query)
+                .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+            assert_eq!(result, std::task::Poll::Ready(Ok(best.to_owned())));
+        }
+    }
+}
+
+#[test]
 fn no_error_proves_that_an_unseen_quorum_is_down() {
     let errors = [
         REFUSED,

@@ -16,7 +16,7 @@ use varve_client::Client;
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
 use varve_diagnosis::{
     Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, checklist, diagnose_with_space,
-    is_tls_rejection, lacks_quorum, unassessed_disks, usable_urls,
+    is_tls_rejection, lacks_quorum, own_urls, unassessed_disks,
 };
 
 use super::survey::{self, Seen};
@@ -166,14 +166,18 @@ async fn log_in_elsewhere(
         listed
             .members
             .iter()
-            .flat_map(|member| usable_urls(member, http.requires_tls()).unwrap_or_default())
+            .flat_map(|member| {
+                own_urls(member, &listed.members, http.requires_tls()).unwrap_or_default()
+            })
             .cloned(),
     );
     urls.sort();
     urls.dedup();
+    let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
     for url in urls {
         if let Ok(client) = client.at(&url)
             && let Ok(members) = survey::members(&client).await
+            && (listed.header.is_none() || cluster_id(&members) == cluster_id(&listed))
         {
             return Some((client, members));
         }

@@ -1,0 +1,20 @@
+//! `doctor` when the endpoint rejects the password.
+use crate::against_etcd::Etcd;
+use crate::diagnosis::{Ctl, builder, endpoint, start};
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn a_wrong_password_is_not_accepted_from_another_cluster() {
+    let other = start(builder().flag("initial-cluster-token", "other"));
+    let flag = format!("--advertise-client-urls=http://{}", endpoint(&other));
+    // This release lists its members without a login.
+    let etcd = Etcd::start_with(&varve_testkit::etcd35("etcd"), &[&flag]);
+    let ctl = Ctl::at(&etcd.endpoint());
+    ctl.enable_auth("app");
+    ctl.good(&["member", "list"]);
+    let run = ctl.run(&["doctor", "--user=root:typo", "--command-timeout=1m"]);
+    assert!(
+        run.code == Some(1) && !run.out.contains("is the leader"),
+        "{run:?}"
+    );
+}
