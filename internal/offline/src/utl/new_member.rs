@@ -18,7 +18,8 @@ use varve_vfs::RealFs;
 use crate::console::Console;
 
 /// A restore cannot know the flags that it was not given.
-const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive, and start it with: varve";
+const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive (with a new URL, \
+    unless the data came from that archive), and start it with: varve";
 
 /// The flags that `promote` shares with the restores.
 #[derive(Args, Debug)]

@@ -37,10 +37,7 @@ impl Setback {
     pub(super) fn of_call(url: &str, error: &CallError) -> Self {
         let what = format!("{url}: {error}");
         match error {
-            CallError::Denied(_) => {
-                let rejoin = "--auto-rejoin needs no credentials with the members' peer URLs in --initial-cluster";
-                Self::stop(&format!("{what} ({rejoin})"), advice::JOIN_CREDENTIALS)
-            }
+            CallError::Denied(_) => Self::stop(&what, advice::JOIN_CREDENTIALS),
             CallError::Failed(_) => Self::Wait(what),
         }
     }

@@ -13,7 +13,9 @@ mod space;
 use clap::Args;
 use futures_util::future::join_all;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, MemberListResponse};
+use varve_client::proto::etcdserverpb::{
+    AlarmMember, AlarmRequest, MemberListRequest, MemberListResponse,
+};
 use varve_diagnosis::{
     Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, checklist, diagnose_with_space,
     is_tls_rejection, lacks_quorum, own_urls, unassessed_disks,
@@ -176,7 +178,8 @@ async fn log_in_elsewhere(
     let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
     for url in urls {
         if let Ok(client) = client.at(&url)
-            && let Ok(members) = survey::members(&client).await
+            && let Ok(()) = client.connect().await
+            && let Ok(members) = client.member_list(MemberListRequest::default()).await
             && (listed.header.is_none() || cluster_id(&members) == cluster_id(&listed))
         {
             return Some((client, members));

@@ -127,6 +127,8 @@ fn five_flags_start_a_secure_cluster_that_grows_without_restarts() {
     let mut denied = pki.spawn(&program("varve"), "denied", &joining);
     assert!(!denied.wait(TIMEOUT).unwrap().success());
     assert!(denied.output().contains("--join needs the root user"));
+    // Empty members that the cluster does not list would create another one with this flag.
+    assert!(!denied.output().contains("--auto-rejoin"));
 
     pki.certs("create tls --client root");
     let _d = pki.spawn(&program("varve"), "d", &joining);

@@ -18,3 +18,19 @@ fn a_wrong_password_is_not_accepted_from_another_cluster() {
         "{run:?}"
     );
 }
+
+#[test]
+fn a_wrong_password_beside_a_stopped_member_is_not_an_outage() {
+    let (server, dir) = (start(builder()), tempfile::tempdir().unwrap());
+    Ctl::at(&endpoint(&server)).enable_auth("app");
+    let ctl = Ctl::at(&format!(
+        "{},unix://{}/stopped",
+        endpoint(&server),
+        dir.path().display()
+    ));
+    let run = ctl.run(&["doctor", "--user=root:typo"]);
+    assert!(
+        run.err.contains("authentication failed") && !run.err.contains("any endpoint"),
+        "{run:?}"
+    );
+}
