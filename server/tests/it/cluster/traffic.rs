@@ -305,10 +305,15 @@ impl Shared {
 
     /// A connection, or nothing if there is none to be had soon.
     async fn connect(&self, url: &str) -> Option<Channel> {
+        // On a busy machine, abandoned and repeated TLS handshakes can keep etcd too busy to elect a leader.
+        let connect_timeout = match self.secure {
+            Some(_) => PATIENCE,
+            None => Duration::from_millis(500),
+        };
         // The client's library would want to see to TLS itself.
         let endpoint = Endpoint::from_shared(url.replace("https://", "http://"))
             .unwrap()
-            .connect_timeout(Duration::from_millis(500))
+            .connect_timeout(connect_timeout)
             .timeout(PATIENCE);
         let connected = match &self.secure {
             Some(secure) => endpoint.connect_with_connector(secure.clone()).await,
