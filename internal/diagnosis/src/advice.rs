@@ -21,7 +21,8 @@ impl Advice {
                 format!("{}. {}", self.text, enable(&flag, member))
             }
             Some(command) if self.remedy.is_some_and(Remedy::ignores_members) => format!(
-                "{}. Next command, only if no other members can form a quorum or have later writes: {command}",
+                "{}. If old members could return with their data, give the restore and the member a new cluster token. \
+                 Next command, only if no other members can form a quorum or have later writes: {command}",
                 self.text
             ),
             Some(command) => format!("{}. Next command: {command}", self.text),

@@ -47,7 +47,8 @@ impl Health {
         Duration::from_millis(self.clock.monotonic_ms().saturating_sub(since))
     }
 
-    /// The number of other current histories that this member has written, as of the last pruning.
+    /// The number of other current histories that this member has written or that a restore split from its own, as of
+    /// the last pruning.
     #[doc(hidden)]
     pub fn competing_histories(&self) -> u64 {
         self.competing.load(Ordering::Relaxed)

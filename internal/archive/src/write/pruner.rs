@@ -82,8 +82,16 @@ impl Pruner {
         // Other clusters may share the archive.
         let current = timelines.iter().find(|it| *it.name == *context.timeline);
         let member_id = current.and_then(|it| it.member_id());
-        let forks = (competing.iter())
-            .filter(|other| other.timelines.iter().any(|it| it.member_id() == member_id));
+        let cluster_id = current.and_then(|it| it.cluster_id());
+        let forks = competing.iter().filter(|other| {
+            // A restore with a new token changes both IDs, but keeps the lineage.
+            let is_other_cluster = other
+                .timelines
+                .iter()
+                .all(|it| it.cluster_id() != cluster_id);
+            other.timelines.iter().any(|it| it.member_id() == member_id)
+                || is_other_cluster && other.is_related_to(own)
+        });
         let forks = forks.count() as u64;
         context.health.competing.store(forks, Ordering::Relaxed);
         let scope = Scope::new(

@@ -188,7 +188,7 @@ pub(super) fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
     for (member, seconds) in behind {
         if member.gauge("varve_archive_competing_histories") > Some(0.0) {
             let what = format!("Member {}: archive has competing histories", member.name());
-            let why = "The member has also run with other data, for example before its volume was mounted. It lacks the writes of that time, and a restore needs --timeline.";
+            let why = "The member has also run with other data, for example before its volume was mounted, or both a restored cluster and its original have run. Each history lacks the other's writes, and a restore needs --timeline.";
             found.push(Finding::bad(what, why).step(
                 "Compare the histories with varveutl archive list, and recover any writes that you need. Then give the cluster a new --archive URL.",
             ));

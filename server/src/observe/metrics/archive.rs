@@ -24,7 +24,7 @@ impl Archive {
                 "Age of the newest recovery point that was read back and verified from its base snapshot.",
             ),
             revision: r.gauge("varve_archive_restorable_revision", "Revision of the newest verified recovery point, or 0 if there is none."),
-            competing: r.gauge("varve_archive_competing_histories", "Other current histories in the archive that this member has written."),
+            competing: r.gauge("varve_archive_competing_histories", "Other current histories in the archive that this member has written, or that a restore split from its own."),
             failures: r.counter("varve_archive_failures_total", "Failed archive uploads, verifications and deletions."),
             health: Mutex::default(),
         }

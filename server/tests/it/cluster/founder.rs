@@ -268,6 +268,41 @@ fn a_restore_before_a_late_mount_can_be_disabled_and_is_reported() {
 }
 
 #[test]
+fn a_start_from_the_directory_before_a_rewind_is_reported() {
+    const COMPETING: &str = "competing histories";
+    let mut group = cluster(1, &FLAGS);
+    let flag = archive(&mut group);
+    group.seats[0].stop();
+    let (dir, old) = (
+        group.seats[0].data_dir.clone(),
+        group.dir.path().join("old"),
+    );
+    std::fs::rename(&dir, &old).unwrap();
+    let args = [
+        "restore",
+        &flag.replace("--archive", "--from"),
+        "--initial-cluster-token=rewound",
+        "--name=m0",
+        &format!("--initial-cluster={}", group.initial_cluster(&[0])),
+        &format!(
+            "--initial-advertise-peer-urls={}",
+            group.seats[0].peer_url()
+        ),
+    ];
+    assert!(utl(&args, &dir));
+    archive(&mut group);
+    group.ctl(&[0], &["put", "account", "rewound"]);
+    assert!(!doctor(&group).contains(COMPETING));
+    group.seats[0].stop();
+    wipe(&mut group, 0);
+    std::fs::rename(&old, &dir).unwrap();
+    archive(&mut group);
+    wait_for(COMPETING, || {
+        doctor(&group).contains(COMPETING).then_some(())
+    });
+}
+
+#[test]
 fn a_member_warns_of_peers_that_its_directory_lacks() {
     let mut group = cluster(1, &FLAGS);
     let backup = save(&group);

@@ -50,6 +50,7 @@ fn a_member_whose_peers_are_down_is_told_to_start_them() {
     assert!(!group.seats[0].wait_end().success());
     let log = group.seats[0].output();
     assert!(log.contains("start them first"), "{log}");
+    assert!(log.contains("a new cluster token"), "{log}");
     assert!(
         log.contains("only if no other members can form a quorum or have later writes"),
         "{log}"
