@@ -21,8 +21,7 @@ impl Advice {
                 format!("{}. {}", self.text, enable(&flag, member))
             }
             Some(command) if self.remedy.is_some_and(Remedy::ignores_members) => format!(
-                "{}. If old members could return with their data, give the restore and the member a new cluster token. \
-                 Next command, only if no other members can form a quorum or have later writes: {command}",
+                "{}. Next command, only if no other members can form a quorum or have later writes: {command}",
                 self.text
             ),
             Some(command) => format!("{}. Next command: {command}", self.text),
@@ -81,6 +80,9 @@ macro_rules! say {
         "use the source with the latest writes: a voter (--force-new-cluster), a learner (varveutl promote), a damaged \
          member's database or WAL, or the archive"
     };
+    (new_token) => {
+        ". If old members could return with their data, give a restore and the member a new cluster token"
+    };
     (no_files) => {
         "this member's WAL and database are both unusable, so its membership is unknown. If a volume is not mounted, mount it. \
          If the cluster has other members, start them, and replace this one. Otherwise, keep the data directory, and "
@@ -102,9 +104,11 @@ advice! {
             directory, and ", say!(roll_forward);
         WAL_IS_TOO_SHORT => RollForward: "If the member has an archive, pass --from peers. Otherwise, ", say!(roll_forward);
         PEERS_HAVE_DATA => Repair: "Copy the database from the other members instead";
-        SOLE_FILES_ARCHIVED => RestoreArchive: say!(no_files), "restore the archive, unless you have a newer snapshot";
+        SOLE_FILES_ARCHIVED => RestoreArchive: say!(no_files), "restore the archive, unless you have a newer snapshot",
+            say!(new_token);
         SOLE_FILES => RestoreBackup: say!(no_files), "restore your newest snapshot (BACKUP). If part of the WAL is readable, \
-            varveutl restore --snapshot can add its writes";
+            varveutl restore --snapshot can add its writes",
+            say!(new_token);
         RESTORED_DATABASE => MoveAside: "this member was restored, but its database is unusable. Move its files aside and repeat \
             the restore, with the same --wal-dir as the server. If the restore warns of a record, or this error returns, the \
             backup is corrupt: use another one, or salvage it";
@@ -223,16 +227,19 @@ advice! {
     "Restore from the archive" {
         FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. Other members can have writes that the \
             archive lacks, so start them first. Once they have a quorum, remove this member (varvectl member remove), and start \
-            it with --join. If they cannot get one, ", say!(newest);
+            it with --join. If they cannot get one, ", say!(newest),
+            say!(new_token);
         ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and its database lists no other member. If \
             the WAL is on another volume, mount it and start again. Otherwise, keep the data directory and restore the archive, \
             which has later writes than the database";
         ARCHIVE_MAY_BE_NEWER: "this member's WAL is corrupt or incomplete, and its archive is unreadable or has several \
             histories. If the WAL is on another volume, mount it and start again. Otherwise, compare the archive (varveutl \
             archive list) with the database (etcd-dump-db info), and restore the one with the higher index in the current history";
-        FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point";
+        FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point",
+            say!(new_token);
         ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away and restart, \
-            or restore the archive into new directories";
+            or restore the archive into new directories",
+            say!(new_token);
     }
     "Change a member's address" {
         OTHER_PEER_URLS: "the other members dial the stored URLs. Correct the flag, or store its URLs with varvectl member update";
