@@ -416,8 +416,17 @@ impl Chain {
 
     /// The origin of a data directory restored to `position`.
     pub fn origin(&self, position: Position) -> Origin {
+        // Each member that joins begins its own lineage. Only the one that other histories share lets a later restore
+        // from one of them supersede this one.
+        let others = self
+            .timelines
+            .iter()
+            .filter(|it| it.tip.index > 0 && !self.history.has(&it.name));
+        let shared = others
+            .map(|it| it.lineage())
+            .find(|it| self.history.has_lineage(it));
         Origin {
-            lineage: self.history.timelines[0].lineage(),
+            lineage: shared.unwrap_or_else(|| self.history.timelines[0].lineage()),
             parent: Parent {
                 timeline: self.history.name().to_owned(),
                 index: position.index,

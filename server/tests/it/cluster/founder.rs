@@ -216,11 +216,15 @@ fn archive(group: &mut Group) -> String {
     let flag = format!("--archive=file://{}", dir.display());
     group.seats[0].kill();
     start_founder(group, &[&flag, "--archive-lag=1s"]);
+    wait_archived(group, 0);
+    flag
+}
+
+fn wait_archived(group: &Group, seat: usize) {
     wait_for("a recovery point", || {
-        let metrics = group.seats[0].metrics()?;
+        let metrics = group.seats[seat].metrics()?;
         (!metrics.contains("varve_archive_restorable_revision 0")).then_some(())
     });
-    flag
 }
 
 #[test]
@@ -267,21 +271,12 @@ fn a_restore_before_a_late_mount_can_be_disabled_and_is_reported() {
     });
 }
 
-#[test]
-fn a_start_from_the_directory_before_a_rewind_is_reported() {
-    const COMPETING: &str = "competing histories";
-    let mut group = cluster(1, &FLAGS);
-    let flag = archive(&mut group);
-    group.seats[0].stop();
-    let (dir, old) = (
-        group.seats[0].data_dir.clone(),
-        group.dir.path().join("old"),
-    );
-    std::fs::rename(&dir, &old).unwrap();
+/// Restores the founder from the archive in `flag`, and starts it.
+fn rewind(group: &mut Group, flag: &str, token: &str) {
     let args = [
         "restore",
         &flag.replace("--archive", "--from"),
-        "--initial-cluster-token=rewound",
+        &format!("--initial-cluster-token={token}"),
         "--name=m0",
         &format!("--initial-cluster={}", group.initial_cluster(&[0])),
         &format!(
@@ -289,17 +284,49 @@ fn a_start_from_the_directory_before_a_rewind_is_reported() {
             group.seats[0].peer_url()
         ),
     ];
-    assert!(utl(&args, &dir));
-    archive(&mut group);
-    group.ctl(&[0], &["put", "account", "rewound"]);
-    assert!(!doctor(&group).contains(COMPETING));
-    group.seats[0].stop();
-    wipe(&mut group, 0);
-    std::fs::rename(&old, &dir).unwrap();
-    archive(&mut group);
-    wait_for(COMPETING, || {
-        doctor(&group).contains(COMPETING).then_some(())
-    });
+    assert!(utl(&args, &group.seats[0].data_dir));
+    archive(group);
+}
+
+#[test]
+fn a_start_from_the_directory_before_a_rewind_is_reported() {
+    const COMPETING: &str = "competing histories";
+    for is_repeated in [false, true] {
+        let mut group = cluster(1, &FLAGS);
+        let flag = archive(&mut group);
+        group.seats[0].stop();
+        let (dir, old) = (
+            group.seats[0].data_dir.clone(),
+            group.dir.path().join("old"),
+        );
+        std::fs::rename(&dir, &old).unwrap();
+        rewind(&mut group, &flag, "first");
+        if is_repeated {
+            // The history ends with the timeline of a member that joined it.
+            let seat = join(&mut group, 0);
+            group.seats[seat].stop();
+            group.seats[seat]
+                .flags
+                .extend([flag.clone(), "--archive-lag=1s".to_owned()]);
+            group.seats[0].stop();
+            start_founder(&mut group, &[]);
+            group.start(seat, &[seat], "new");
+            group.ctl_at_last(&[seat], &["put", "account", "joined"]);
+            wait_archived(&group, seat);
+            group.seats[seat].stop();
+            wipe(&mut group, 0);
+            rewind(&mut group, &flag, "second");
+        }
+        group.ctl(&[0], &["put", "account", "rewound"]);
+        assert!(!doctor(&group).contains(COMPETING));
+        group.seats[0].stop();
+        wipe(&mut group, 0);
+        std::fs::rename(&old, &dir).unwrap();
+        archive(&mut group);
+        wait_for(COMPETING, || {
+            doctor(&group).contains(COMPETING).then_some(())
+        });
+    }
 }
 
 #[test]
