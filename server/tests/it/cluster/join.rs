@@ -143,7 +143,7 @@ fn joining_needs_the_root_password() {
     // A rejoin needs none.
     wipe(&mut group, 1);
     group.seats[1].flags.push("--auto-rejoin".to_owned());
-    assert_fails(&mut group, 1, "peer URLs in --initial-cluster");
+    assert_fails(&mut group, 1, "--join needs the root user");
     group.start(1, &[0, 1], "existing");
     assert_serves(&group, 1);
 }
