@@ -39,6 +39,7 @@ struct Toy {
     entries: Mutex<Vec<String>>,
     is_partitioned: AtomicBool,
     has_slow_wal: AtomicBool,
+    hashes: AtomicU64,
 }
 
 impl Source for Arc<Toy> {
@@ -64,6 +65,7 @@ impl Source for Arc<Toy> {
     }
 
     fn checkpoint(&self, _: i64) -> Option<Checkpoint> {
+        self.hashes.fetch_add(1, Relaxed);
         None
     }
 }

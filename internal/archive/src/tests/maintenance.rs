@@ -26,6 +26,27 @@ fn a_lost_or_corrupt_object_ends_health_until_a_new_base() {
 }
 
 #[test]
+fn a_discarded_hash_is_not_repeated_at_once() {
+    let member = Site::new().fresh("abc");
+    member.toy.hashes.store(0, Relaxed);
+    member.idle(20);
+    assert_eq!(member.toy.hashes.load(Relaxed), 4);
+}
+
+#[test]
+fn the_verified_point_does_not_wait_for_a_hash() {
+    let member = Site::new().fresh("abc");
+    member.toy.hashes.store(0, Relaxed);
+    member.apply("d");
+    member.clock.now.fetch_add(1000, Relaxed);
+    for task in [Task::Confirm, Task::Ship, Task::Verify] {
+        member.archiver.step(task).unwrap();
+    }
+    assert_eq!(member.restorable(), Some(4));
+    assert_eq!(member.toy.hashes.load(Relaxed), 0);
+}
+
+#[test]
 fn retention_keeps_the_period_and_covers_old_histories() {
     let mut site = Site::new();
     site.keep = Duration::from_secs(4);

@@ -1,4 +1,4 @@
-//! Uploads base snapshots and reads them back.
+//! The work that reads the whole database: uploads base snapshots, reads them back, and hashes the store in between.
 use std::io::{self, Read as _};
 use std::sync::atomic::Ordering;
 
@@ -12,6 +12,8 @@ use crate::format::name::{Kind, Name};
 
 const MAX_AGE_MS: u64 = 24 * 60 * 60 * 1000;
 const READ_BYTES: u64 = 1 << 20;
+/// Hashing the store may take one part in this many of a core's time.
+const CHECKPOINT_DUTY: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Bases {
@@ -21,6 +23,7 @@ pub(super) struct Bases {
     /// A base that was uploaded but could not be read back yet.
     unverified: Option<BaseReceipt>,
     failed_reads: u64,
+    checkpoint_due_ms: u64,
 }
 
 impl Bases {
@@ -32,6 +35,7 @@ impl Bases {
             self.unverified = capture(context, self.sequence)?;
         }
         let Some(base) = self.unverified.take() else {
+            self.checkpoint(context);
             return Ok(());
         };
         if let Err(error) = context
@@ -58,6 +62,26 @@ impl Bases {
         handoff.base = Some(base);
         handoff.needs_base = false;
         Ok(())
+    }
+
+    /// Puts a hash of the live store into the manifest, for trial restores. It can take minutes, so the verifier must not wait for it.
+    fn checkpoint(&mut self, context: &Context) {
+        let began_ms = context.monotonic_ms();
+        if began_ms >= self.checkpoint_due_ms
+            && let Some(verified) = context.health.restorable()
+            && let Some(manifest) = context.manifest.get()
+            && manifest
+                .lock()
+                .checkpoint
+                .is_none_or(|last| last.revision < verified.revision)
+        {
+            if let Some(checkpoint) = context.source.checkpoint(verified.revision) {
+                manifest.lock().checkpoint = Some(checkpoint);
+            }
+            // A hash that a compaction has overtaken costs as much as one that succeeds.
+            self.checkpoint_due_ms =
+                began_ms + (context.monotonic_ms() - began_ms + 1) * CHECKPOINT_DUTY;
+        }
     }
 }
 

@@ -12,8 +12,6 @@ const MAX_FAILURES: u32 = 3;
 /// A base is due once the later entries exceed both this size and the previous base's.
 const REPLAY_BYTES: u64 = 256 << 20;
 const REPLAY_SEGMENTS: usize = 10_000;
-/// Hashing the store may take one part in this many of a core's time.
-const CHECKPOINT_DUTY: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Verifier {
@@ -23,7 +21,6 @@ pub(super) struct Verifier {
     unverified: VecDeque<Receipt>,
     audits: usize,
     audit_due_ms: u64,
-    checkpoint_due_ms: u64,
     failures: u32,
 }
 
@@ -63,7 +60,6 @@ impl Verifier {
         result?;
         if let Some(confirmed) = confirmed.filter(|_| !has_gap) {
             *context.health.verified.lock() = Some(confirmed);
-            self.checkpoint(context, confirmed.position.revision);
         }
         Ok(())
     }
@@ -136,22 +132,5 @@ impl Verifier {
         self.audits += 1;
         self.audit_due_ms = now_ms.saturating_add(context.policy.lag_ms.saturating_mul(AUDIT_LAGS));
         Ok(())
-    }
-
-    /// Puts a hash of the live store into the manifest, for trial restores.
-    fn checkpoint(&mut self, context: &Context, revision: i64) {
-        let began_ms = context.monotonic_ms();
-        if began_ms >= self.checkpoint_due_ms
-            && let Some(manifest) = context.manifest.get()
-            && manifest
-                .lock()
-                .checkpoint
-                .is_none_or(|last| last.revision < revision)
-            && let Some(checkpoint) = context.source.checkpoint(revision)
-        {
-            manifest.lock().checkpoint = Some(checkpoint);
-            self.checkpoint_due_ms =
-                began_ms + (context.monotonic_ms() - began_ms + 1) * CHECKPOINT_DUTY;
-        }
     }
 }
