@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::MemberListRequest;
-use varve_client::{Client, Code, Error};
+use varve_client::{Client, Code, Error, Status};
 
 use super::failure::{Exit, Failure, TIMEOUT_HINT, words};
 use super::line::global::{Global, connect};
@@ -117,6 +117,35 @@ impl Context {
     pub(crate) fn long_timeout(&self) -> Option<Duration> {
         let given = Some(self.global.command_timeout);
         given.filter(|_| self.bounds_long_work)
+    }
+
+    /// The timeout for work that grows with the database: unlimited, unless `--command-timeout` is set.
+    pub(crate) fn scan_timeout(&self) -> Duration {
+        self.long_timeout().unwrap_or(Duration::MAX)
+    }
+
+    /// Runs requests with [`Self::scan_timeout`]. Without a connection they time out like any other request, and keepalive
+    /// pings close the connection to a frozen member.
+    pub(crate) async fn scan<T>(
+        &self,
+        client: &Client,
+        requests: impl AsyncFnOnce(Client) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let timeout = self.global.command_timeout;
+        let unreachable = async {
+            loop {
+                tokio::time::sleep(timeout).await;
+                let connected = tokio::time::timeout(timeout, client.connect()).await;
+                if !matches!(connected, Ok(Ok(()))) {
+                    return Status::new(Code::DeadlineExceeded, "context deadline exceeded");
+                }
+            }
+        };
+        tokio::select! {
+            biased;
+            response = Box::pin(requests(client.clone().with_timeout(self.scan_timeout()))) => response,
+            status = Box::pin(unreachable) => Err(status.into()),
+        }
     }
 
     pub(crate) fn print(&self, answer: &Answer) -> Result<(), Failure> {

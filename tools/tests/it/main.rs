@@ -24,6 +24,7 @@ mod foreign;
 mod forensics;
 mod kubernetes_objects;
 mod live;
+mod long_requests;
 mod manners;
 mod member_fixture;
 mod member_names;

@@ -21,9 +21,6 @@ use crate::ctl::output::say;
 /// The status of a report request that got no response.
 const BAD_GATEWAY: u16 = http::StatusCode::BAD_GATEWAY.as_u16();
 
-/// The minimum timeout for a report. `/varve/space` scans the database.
-const REPORT_TIMEOUT: Duration = Duration::from_mins(1);
-
 /// The interval between the checks of the connected member, and their timeout.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -141,8 +138,7 @@ impl Console {
         let connection = Arc::new(Connection {
             client: client.clone(),
             metrics: Http::new(&context.global)?,
-            reports: Http::new(&context.global)?
-                .with_timeout(context.global.command_timeout.max(REPORT_TIMEOUT)),
+            reports: Http::new(&context.global)?.with_timeout(context.scan_timeout()),
             endpoints: config.endpoints,
             current: Mutex::new(first),
         });

@@ -8,6 +8,7 @@ mod merge;
 mod passwords;
 mod report;
 mod revisions;
+mod scans;
 mod space;
 
 use clap::Args;
@@ -81,9 +82,11 @@ impl Doctor {
         let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
         let has_quorum = !lacks_quorum(&examined);
         let alarms = alarms(&client, &examined).await;
-        let (space, space_findings) = match self.keys {
-            0 => (None, Vec::new()),
-            keys => space::check(context, &client, &http, &seen, keys).await,
+        let skipped = scans::skipped(&examined, context.global.command_timeout);
+        let (space, space_findings) = if self.keys == 0 || skipped.is_some() {
+            (None, Vec::new())
+        } else {
+            space::check(context, &client, &http, &seen, self.keys).await
         };
         findings.extend(diagnose_with_space(
             &examined,
@@ -112,7 +115,10 @@ impl Doctor {
         report
             .findings
             .extend(membership::check(&client, &seen).await);
-        integrity::judge(&client, &seen, has_quorum, &mut report).await;
+        match skipped {
+            Some(note) => report.add(note),
+            None => integrity::judge(&client, &seen, has_quorum, &mut report).await,
+        }
         report
             .findings
             .extend(revisions::check(&client, &http, &seen).await);

@@ -2,7 +2,6 @@
 use std::cmp::Reverse;
 use std::ffi::OsString;
 use std::os::unix::ffi::OsStrExt as _;
-use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use percent_encoding::{NON_ALPHANUMERIC, percent_encode};
@@ -15,9 +14,6 @@ use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Columns;
 use crate::ctl::output::text::word;
-
-/// How long a scan may take unless `--command-timeout` is set.
-const SCAN_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Shows live bytes, history bytes and growth rate by prefix.
 #[derive(Debug, Args)]
@@ -46,7 +42,7 @@ impl Space {
             "/varve/space?prefix={}",
             percent_encode(prefix.as_bytes(), NON_ALPHANUMERIC)
         );
-        let timeout = context.long_timeout().unwrap_or(SCAN_TIMEOUT);
+        let timeout = context.scan_timeout();
         let gathered = self
             .selection
             .gather::<reports::Space>(context, "space", &path, timeout)

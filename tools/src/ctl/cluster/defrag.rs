@@ -3,6 +3,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
+use varve_client::Client;
 use varve_client::proto::etcdserverpb::DefragmentRequest;
 use varve_syntax::format_duration;
 
@@ -36,7 +37,8 @@ impl Defrag {
         for endpoint in context.endpoints(self.cluster).await? {
             let started = Instant::now();
             let member = client.at(&endpoint)?;
-            let answer = member.defragment(DefragmentRequest {}).await;
+            let defragment = async |member: Client| member.defragment(DefragmentRequest {}).await;
+            let answer = context.scan(&member, defragment).await;
             let took = match context.form.release {
                 Release::V35 => String::new(),
                 Release::V36 => format!(". took {}", format_duration(started.elapsed())),

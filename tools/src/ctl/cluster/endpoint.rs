@@ -52,7 +52,8 @@ impl Endpoint {
             }
             Command::Hashkv { rev } => {
                 let request = HashKvRequest { revision: rev };
-                let ask = async |client: Client| client.hash_kv(request).await;
+                let hash = async |client: Client| client.hash_kv(request).await;
+                let ask = async |client: Client| context.scan(&client, hash).await;
                 let answers = context.each(endpoints, ask).await?;
                 let (answers, failed) = told(answers, "hash")?;
                 context.print(&Answer::HashKv(answers))?;

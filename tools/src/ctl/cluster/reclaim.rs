@@ -23,9 +23,8 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     let status = checked(client, client.status(StatusRequest {}).await)?;
     let header = status.header.unwrap_or_default();
     // Only the operator's endpoints are known to lead to this cluster.
-    let patient = patient(context)?;
-    let compaction = Box::pin(compact(&patient, header.revision));
-    context.while_reachable(&patient, compaction).await?;
+    let compaction = async |client: Client| compact(&client, header.revision).await;
+    checked(client, context.scan(client, compaction).await)?;
     // From here, an advertised URL may lead nowhere, or to another cluster.
     let mut members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
     members.sort_by_key(|seen| seen.member.is_learner);
@@ -46,14 +45,6 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
         tell(text::line(&line))?;
     }
     Ok(failed)
-}
-
-fn patient(context: &Context) -> Result<Client, Failure> {
-    let client = context.patient_client()?;
-    Ok(match context.long_timeout() {
-        Some(timeout) => client.with_timeout(timeout),
-        None => client,
-    })
 }
 
 fn is_compacted(error: &Error) -> bool {
@@ -121,8 +112,8 @@ async fn shrink(
 ) -> Result<String, Failure> {
     let fail = |text: String| Failure::new(Exit::Error, text);
     let (url, before) = locate(context, seen, cluster).await?;
-    let (client, revision) = (patient(context)?.at(url)?, cluster.revision);
-    let work = async {
+    let (client, revision) = (context.client()?.at(url)?, cluster.revision);
+    let work = async |client: Client| {
         // A learner rejects the request, and gets the compaction from the log.
         if !seen.member.is_learner {
             compact(&client, revision).await?;
@@ -139,7 +130,7 @@ async fn shrink(
         }
         client.status(StatusRequest {}).await.map(Some)
     };
-    let after = context.while_reachable(&client, Box::pin(work)).await?;
+    let after = checked(&client, context.scan(&client, work).await)?;
     // Releases before 3.6 do not have the quota in their status.
     #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
     let quota = match before.db_size_quota {

@@ -1,7 +1,7 @@
 //! `compaction`: removes history.
 use clap::Args;
-use varve_client::Error;
 use varve_client::proto::etcdserverpb::{CompactionRequest, StatusRequest};
+use varve_client::{Client, Error};
 use varve_proto::rpc::RpcError;
 
 use crate::ctl::context::{Context, checked};
@@ -42,7 +42,13 @@ impl Compaction {
             revision,
             physical: self.physical,
         };
-        match client.compact(request).await {
+        let outcome = if self.physical {
+            let compact = async |client: Client| client.compact(request).await;
+            context.scan(&client, compact).await
+        } else {
+            client.compact(request).await
+        };
+        match outcome {
             Err(Error::Status(status))
                 if given.is_none() && status.message == RpcError::Compacted.text() => {}
             outcome => _ = checked(&client, outcome)?,
