@@ -150,6 +150,17 @@ class Manifests(Release):
         self.kubectl("apply", "-f", str(MANIFEST))
         self.assertEqual(delay("varve"), 40)
 
+    def test_a_member_has_hours_to_start(self) -> None:
+        def timeout(name: str) -> object:
+            [container] = self.stateful_set(name)["spec"]["template"]["spec"]["containers"]
+            return container["startupProbe"]["periodSeconds"] * container["startupProbe"]["failureThreshold"]
+
+        for values, seconds in [({}, 21600), ({"startupTimeoutSeconds": 600}, 600)]:
+            self.deploy(**values)
+            self.assertEqual(timeout("db"), seconds)
+        self.kubectl("apply", "-f", str(MANIFEST))
+        self.assertEqual(timeout("varve"), 21600)
+
     def test_the_plain_manifest_turns_off_rolling_updates(self) -> None:
         earlier, count = re.subn(r"  updateStrategy:\n(    .*\n)+", "", MANIFEST.read_text())
         self.assertEqual(count, 1)

@@ -115,7 +115,8 @@ spec:
               path: /readyz
               port: client
             periodSeconds: 2
-            failureThreshold: 300
+            # 6 hours, because a restart makes a large member start its join or repair over.
+            failureThreshold: 10800
           readinessProbe:
             httpGet:
               path: /readyz

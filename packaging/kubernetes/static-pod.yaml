@@ -50,7 +50,8 @@ spec:
           port: probe-port
         periodSeconds: 10
         timeoutSeconds: 15
-        failureThreshold: 24
+        # 6 hours, because a restart makes a large member start its join or repair over.
+        failureThreshold: 2160
       readinessProbe:
         httpGet:
           host: 127.0.0.1

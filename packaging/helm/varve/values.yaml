@@ -15,6 +15,8 @@ clusterToken: ""
 clusterDomain: cluster.local
 # How long cluster DNS may return a pod's old address. A new pod becomes ready 10 seconds after that. 0 disables the delay.
 dnsCacheSeconds: 30
+# How long a member may take to become ready. After that it is restarted, and a join or repair starts over.
+startupTimeoutSeconds: 21600
 # RollingUpdate, or OnDelete to replace the pods yourself.
 updateStrategy: RollingUpdate
 

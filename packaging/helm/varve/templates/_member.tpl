@@ -90,7 +90,7 @@ spec:
       startupProbe:
         httpGet: {path: /readyz, port: metrics}
         periodSeconds: 2
-        failureThreshold: 900
+        failureThreshold: {{ div (dig "startupTimeoutSeconds" 21600 .Values.AsMap | int) 2 }}
       readinessProbe:
         httpGet: {path: /readyz, port: metrics}
         {{- $cache := dig "dnsCacheSeconds" 30 .Values.AsMap | int }}
