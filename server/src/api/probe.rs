@@ -143,6 +143,8 @@ fn store_sample(core: &Core) -> StoreSample {
     let store = core.store();
     let stats = store.stats();
     let sizes = store.backend().sizes();
+    let snapshot = store.backend().engine().snapshot().ok();
+    let image_bytes = snapshot.and_then(|it| varve_backend::estimated_image_bytes(&*it));
     StoreSample {
         current_revision: stats.current_revision,
         compact_revision: stats.compact_revision,
@@ -163,6 +165,7 @@ fn store_sample(core: &Core) -> StoreSample {
         leases_renewed_total: stats.leases.renewed,
         total_bytes: sizes.total_bytes,
         in_use_bytes: sizes.in_use_bytes,
+        snapshot_bytes: image_bytes.unwrap_or(sizes.total_bytes),
         open_readers: sizes.open_readers,
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use varve_backend::{Engine, estimated_image_bytes};
 use varve_state::StartError;
 use varve_state::database::Database;
 use varve_state::database::EngineOptions;
@@ -87,7 +88,7 @@ fn convert(data_dir: &Path, to: EngineKind) -> Result<String, StartError> {
             path.display()
         ));
     }
-    let bar = Bar::new(database.open()?.sizes().in_use_bytes);
+    let bar = Bar::new(announce_size(&*database.open()?)?);
     let done = database.convert(to, &mut |step| bar.show(step))?;
     bar.0.finish_and_clear();
     Ok(format!(
@@ -97,6 +98,21 @@ fn convert(data_dir: &Path, to: EngineKind) -> Result<String, StartError> {
         HumanBytes(done.bytes_before),
         HumanBytes(done.bytes_after)
     ))
+}
+
+/// Returns the bytes to copy, and prints them if decompression makes the database noticeably larger.
+fn announce_size(engine: &dyn Engine) -> Result<u64, StartError> {
+    let sizes = engine.sizes();
+    let bytes = estimated_image_bytes(&*engine.snapshot()?).unwrap_or(sizes.in_use_bytes);
+    if bytes > sizes.total_bytes + (sizes.total_bytes / 10).max(1 << 20) {
+        let text = format!(
+            "btree does not compress: the database will grow from {} to about {}, and needs that much free disk space and --quota-backend-bytes",
+            HumanBytes(sizes.total_bytes),
+            HumanBytes(bytes)
+        );
+        super::tell(&mut io::stdout(), &text);
+    }
+    Ok(bytes)
 }
 
 /// A bar on standard error, where that is a terminal.

@@ -69,6 +69,7 @@ mod system_calls;
 mod tls;
 mod tls_policy;
 mod traces;
+mod uncompressed;
 mod unix;
 mod user_limits;
 mod v2;

@@ -27,6 +27,7 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
         .collect();
     found.extend(members.iter().filter_map(full_disk));
     found.extend(members.iter().flat_map(|it| sizes(it, cluster)));
+    found.extend(uncompressed(members));
     let largest = members
         .iter()
         .filter_map(|it| Some(it.status.ok()?.db_size));
@@ -111,6 +112,31 @@ fn sizes(member: &Examined<'_>, cluster: &Cluster) -> Vec<Finding> {
         found.push(unused.step(Remedy::Defragment.command(&subject)));
     }
     found
+}
+
+/// An `lsm` member's quota counts compressed bytes. All members have the same data, so the smallest quota matters.
+#[expect(clippy::cast_possible_truncation, reason = "sizes, as floats")]
+fn uncompressed(members: &[Examined<'_>]) -> Option<Finding> {
+    let snapshots = members.iter().filter_map(|it| {
+        let bytes = it.gauge("varve_backend_snapshot_size_bytes")? as i64;
+        // On `btree` the two are equal, and `sizes` reports the quota.
+        (bytes != it.gauge("etcd_mvcc_db_total_size_in_bytes")? as i64).then_some(bytes)
+    });
+    let bytes = snapshots.max()?;
+    let quotas = members
+        .iter()
+        .filter_map(|it| Some((it.quota().filter(|quota| *quota > 0)?, it.name())));
+    let (quota, name) = quotas.min().filter(|(quota, _)| bytes > *quota)?;
+    let (size, quota) = (signed_size(bytes), signed_size(quota));
+    let finding = Finding::note(
+        format!(
+            "Uncompressed, the data needs about {size}, more than the {quota} quota of member {name}"
+        ),
+        "Only lsm compresses it. With that quota, a btree or etcd member raises NOSPACE after a join, a restore or a conversion.",
+    );
+    Some(finding.step(format!(
+        "Give such members a --quota-backend-bytes above {size}. On any engine, a joining member needs {size} of free disk space for the snapshot that it receives."
+    )))
 }
 
 pub(super) fn unassessed_disks(members: &[Examined<'_>]) -> Option<Finding> {

@@ -174,6 +174,32 @@ fn only_an_etcd_is_told_to_give_back_unused_space() {
 }
 
 #[test]
+fn compressed_data_is_compared_with_the_smallest_quota() {
+    let check = |stored: u64, quotas: [i64; 3]| {
+        let mut answers = three();
+        answers[0].metrics = Some(Metrics::parse(&format!(
+            "varve_backend_snapshot_size_bytes {}\netcd_mvcc_db_total_size_in_bytes {}",
+            3_u64 << 30,
+            stored << 30
+        )));
+        for (answer, quota) in answers.iter_mut().zip(quotas) {
+            answer.status.as_mut().unwrap().db_size_quota = quota << 30;
+        }
+        found(&answers, &[])
+    };
+    for (quotas, name) in [([2, 4, -1], "m1"), ([4, 2, 4], "m2")] {
+        let found = check(1, quotas);
+        let expected = format!(
+            "Uncompressed, the data needs about 3.0 GiB, more than the 2.0 GiB quota of member {name}"
+        );
+        assert_eq!(texts(&found), [expected]);
+        assert!(found[0].steps[0].contains("3.0 GiB of free disk space"));
+    }
+    assert_eq!(check(1, [4, 4, -1]), []);
+    assert_eq!(check(3, [2, 2, 2]), []);
+}
+
+#[test]
 fn the_reason_is_told_in_plain_words() {
     let mut answers = three();
     answers[2].status = Err(

@@ -64,5 +64,6 @@ pub(crate) struct StoreSample {
     pub(crate) leases_renewed_total: u64,
     pub(crate) total_bytes: u64,
     pub(crate) in_use_bytes: u64,
+    pub(crate) snapshot_bytes: u64,
     pub(crate) open_readers: u64,
 }

@@ -392,6 +392,7 @@ pub(super) struct Store {
     pub(super) compaction_last: IntGauge,
     total_bytes: IntGauge,
     in_use_bytes: IntGauge,
+    snapshot_bytes: IntGauge,
     open_readers: IntGauge,
 }
 
@@ -484,6 +485,10 @@ impl Store {
                 "etcd_mvcc_db_total_size_in_use_in_bytes",
                 "Backend database bytes in use.",
             ),
+            snapshot_bytes: r.gauge(
+                "varve_backend_snapshot_size_bytes",
+                "Size of an uncompressed snapshot in bytes; an estimate on lsm.",
+            ),
             open_readers: r.gauge(
                 "etcd_mvcc_db_open_read_transactions",
                 "Open backend read transactions.",
@@ -503,6 +508,7 @@ impl Store {
             (&self.put_bytes, s.put_bytes_total),
             (&self.total_bytes, s.total_bytes),
             (&self.in_use_bytes, s.in_use_bytes),
+            (&self.snapshot_bytes, s.snapshot_bytes),
             (&self.open_readers, s.open_readers),
         ] {
             gauge.set(saturating(value));
