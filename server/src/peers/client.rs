@@ -13,7 +13,15 @@ use varve_raftnode::PeerError as TransportError;
 
 /// The pause between the probes of a peer that has not responded to a request yet, and the timeout of each.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
-const PROBE_PATH: &str = "/raft/probing";
+pub(crate) const PROBE_PATH: &str = "/raft/probing";
+/// The bytes per second of a scan on a throttled, busy volume.
+const SLOWEST_SCAN_RATE: u64 = 4 << 20;
+
+/// What a request's timeout must add if the peer first reads a database of `bytes`. It can be generous, because requests
+/// fail sooner if the peer stops responding.
+pub(crate) fn scan_allowance(bytes: u64) -> Duration {
+    Duration::from_secs(bytes / SLOWEST_SCAN_RATE)
+}
 
 /// Why a member gave no usable answer.
 #[derive(Debug, thiserror::Error)]
@@ -77,16 +85,8 @@ impl PeerTransport for varve_raftnode::PeerClient {
     ) -> BoxFuture<'a, Result<Response<Bytes>, TransportError>> {
         Box::pin(async move {
             let urls = [url.to_owned()];
-            let probe = || {
-                let mut probe = Request::new(Bytes::new());
-                *probe.uri_mut() = Uri::from_static(PROBE_PATH);
-                self.request(&urls, probe, PROBE_INTERVAL)
-            };
-            Box::pin(while_responsive(
-                self.request(&urls, request, timeout),
-                probe,
-            ))
-            .await
+            let response = self.request(&urls, request, timeout);
+            Box::pin(while_responsive(response, || probe(self, url))).await
         })
     }
 
@@ -97,19 +97,30 @@ impl PeerTransport for varve_raftnode::PeerClient {
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Download, TransportError>> {
         Box::pin(async move {
-            let download = self.download(url, request, timeout).await?;
+            let download = self.download(url, request, timeout);
+            let download = Box::pin(while_responsive(download, || probe(self, url))).await?;
             let headers = download.headers().clone();
-            let chunks = try_unfold(download, |mut download| async move {
-                Ok(download.chunk().await?.map(|chunk| (chunk, download)))
+            let state = (download, self.clone(), url.to_owned());
+            let chunks = try_unfold(state, |(mut download, client, url)| async move {
+                let chunk = while_responsive(download.chunk(), || probe(&client, &url)).await?;
+                Ok(chunk.map(|chunk| (chunk, (download, client, url))))
             });
             Ok((headers, chunks.boxed()))
         })
     }
 }
 
+async fn probe(client: &varve_raftnode::PeerClient, url: &str) -> Result<(), TransportError> {
+    let mut probe = Request::new(Bytes::new());
+    *probe.uri_mut() = Uri::from_static(PROBE_PATH);
+    let urls = [url.to_owned()];
+    Box::pin(client.request(&urls, probe, PROBE_INTERVAL)).await?;
+    Ok(())
+}
+
 /// Waits for `response` until two probes in a row fail. A peer may need minutes to hash its database, and the connection
 /// alone does not show whether it has frozen meanwhile.
-async fn while_responsive<T, E, P: Future<Output = Result<T, E>>>(
+async fn while_responsive<T, E, P: Future<Output = Result<(), E>>>(
     response: impl Future<Output = Result<T, E>>,
     probe: impl Fn() -> P,
 ) -> Result<T, E> {

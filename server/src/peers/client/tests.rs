@@ -138,3 +138,34 @@ async fn the_largest_timeout_does_not_overflow() {
     let (_, response) = tokio::join!(served, client.get(&url, "/", Duration::MAX));
     assert_eq!(response.unwrap().status, StatusCode::OK);
 }
+
+#[tokio::test]
+async fn a_download_fails_when_the_peer_freezes() {
+    for sent in ["", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf"] {
+        let (listener, url) = listen().await;
+        let timings = varve_raftnode::PeerTimings::new(Duration::from_mins(1));
+        let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
+        let (request, transport) = (Request::new(Bytes::new()), client.transport());
+        let mut download = transport.download(&url, request, Duration::from_hours(2));
+        let received = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_u8().await.unwrap();
+            stream
+        };
+        let mut stream = tokio::select! {
+            stream = received => stream,
+            result = &mut download => panic!("{:?}", result.err()),
+        };
+        let stalled: BoxFuture<'_, bool> = if sent.is_empty() {
+            Box::pin(async { download.await.is_err() })
+        } else {
+            stream.write_all(sent.as_bytes()).await.unwrap();
+            let (_, chunks) = download.await.unwrap();
+            Box::pin(chunks.any(async |chunk| chunk.is_err()))
+        };
+        tokio::time::pause();
+        let has_failed = tokio::time::timeout(Duration::from_mins(1), stalled).await;
+        assert!(has_failed.unwrap());
+        tokio::time::resume();
+    }
+}

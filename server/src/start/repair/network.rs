@@ -24,11 +24,12 @@ use super::execute::Recovered;
 use super::survey::{Network, Reached, Response, listed_at};
 use crate::member::remote;
 use crate::peers::callers::{Callers, Heard};
-use crate::peers::client::{PeerClient, PeerError};
+use crate::peers::client::{PeerClient, PeerError, scan_allowance};
 use crate::peers::routes::{
     self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
 };
 use crate::peers::urls::same_urls;
+use crate::runtime::spawn_blocking;
 use crate::start::Meanwhile;
 
 /// The pause between two rounds of requests doubles from the first value to the second.
@@ -36,9 +37,9 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(50), Duration::from_
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Covers a read of the peer's WAL, or three membership changes.
 const CALL_TIMEOUT: Duration = Duration::from_secs(30);
-/// The peers read their whole databases.
+/// One scan per member is added to this, because the donor compares itself with etcd members one at a time.
 const CONFIRM_TIMEOUT: Duration = Duration::from_mins(11);
-/// How long a download may stall. The peer verifies its whole database before it sends the last bytes.
+/// How long a download may stall. One scan is added, because a donor may read its database before its first or last bytes.
 const DOWNLOAD_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// Blocks until the future completes. Meanwhile, peers that ask get the [`Early`] response.
@@ -54,6 +55,8 @@ pub(crate) struct HttpNetwork<'a> {
     own_urls: Vec<String>,
     fs: DynFs,
     snap_dir: PathBuf,
+    /// Derived from the quota, because a corrupt database does not show its size.
+    scan_allowance: Duration,
 }
 
 impl<'a> HttpNetwork<'a> {
@@ -85,6 +88,7 @@ impl<'a> HttpNetwork<'a> {
             own_urls: repair.own_urls(),
             fs: repair.fs.clone(),
             snap_dir: repair.dir.snap.clone(),
+            scan_allowance: scan_allowance(repair.config.quota_bytes().unwrap_or(u64::MAX)),
         }
     }
 
@@ -165,7 +169,7 @@ impl<'a> HttpNetwork<'a> {
         let request = routes::request(routes::SNAPSHOT, peer.cluster_id, &MemberRequest { id });
         let transport = self.client.transport();
         let (headers, mut chunks) = transport
-            .download(&peer.url, request, DOWNLOAD_TIMEOUT)
+            .download(&peer.url, request, DOWNLOAD_TIMEOUT + self.scan_allowance)
             .await?;
         let length = |name| {
             headers
@@ -190,7 +194,9 @@ impl<'a> HttpNetwork<'a> {
         if file.len_bytes() != database_bytes {
             return Err(TRUNCATED.into());
         }
-        check_received(&self.fs, file.temporary())?;
+        // This thread has to keep responding to the peers.
+        let (fs, path) = (self.fs.clone(), file.temporary().to_owned());
+        spawn_blocking(move || check_received(&fs, &path)).await??;
         file.commit()?;
         Ok(snapshot)
     }
@@ -232,9 +238,14 @@ impl Network for HttpNetwork<'_> {
     }
 
     fn confirm(&self, peer: &Reached, id: u64) -> Result<Standing, String> {
+        let scans = peer
+            .members
+            .iter()
+            .map(|_| self.scan_allowance)
+            .sum::<Duration>();
         self.call(
             peer,
-            (routes::CONFIRM, CONFIRM_TIMEOUT),
+            (routes::CONFIRM, CONFIRM_TIMEOUT + scans),
             &MemberRequest { id },
         )
     }
@@ -248,3 +259,6 @@ impl Network for HttpNetwork<'_> {
         self.call(peer, (routes::REJOIN, CALL_TIMEOUT), request)
     }
 }
+
+#[cfg(test)]
+mod tests;
