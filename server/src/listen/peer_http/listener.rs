@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -15,12 +16,16 @@ use varve_rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
 use super::{NoServices, NothingYet, PeerHttp};
 use crate::peers::callers::Callers;
-use crate::peers::routes::Early;
+use crate::peers::routes::{self, Early};
 
 /// How long connections may go on once the server stops.
 const DRAIN: Duration = Duration::from_millis(100);
 /// How long a connection outlives the [`answer_early`] that accepted it.
 const EARLY_GRACE: Duration = Duration::from_secs(10);
+/// The write timeout of a repair download. As with a Raft snapshot, writes stall while the receiver syncs.
+const DOWNLOAD_WRITE_TIMEOUT: Duration = Duration::from_mins(2);
+/// Enough for a request's method and path. Larger reads bypass the buffer.
+const PEEK_BYTES: usize = 64;
 
 /// A bound peer URL.
 #[derive(Debug)]
@@ -96,11 +101,7 @@ impl PeerListener {
         options: ConnOptions,
         stop: watch::Receiver<bool>,
     ) {
-        let options = ConnOptions {
-            write_timeout: self.write_timeout,
-            ..options
-        };
-        let stopping = stop.clone();
+        let (write_timeout, stopping) = (self.write_timeout, stop.clone());
         let serve = move |stream, peer| -> Serving {
             let (handler, stream) = match stream {
                 Stream::Tcp(stream) => {
@@ -110,15 +111,32 @@ impl PeerListener {
                 }
                 other @ Stream::Other(_) => (handler.clone(), other),
             };
-            let services = Arc::new(NoServices);
-            let endpoint = Endpoint::new(services, Arc::new(handler), options.clone());
-            Box::pin(endpoint.serve_stream(stream, peer, stopping.clone()))
+            let (mut options, stopping) = (options.clone(), stopping.clone());
+            Box::pin(async move {
+                let mut stream = BufReader::with_capacity(PEEK_BYTES, stream);
+                let Ok(first) = stream.fill_buf().await else {
+                    return;
+                };
+                options.write_timeout = write_timeout_for(first, write_timeout);
+                let endpoint = Endpoint::new(Arc::new(NoServices), Arc::new(handler), options);
+                endpoint.serve_connection(stream, peer, stopping).await;
+            })
         };
         let mut connections = self.port.accept(stop, serve).await;
         let drained = async { while connections.join_next().await.is_some() {} };
         // Those still open are cut.
         drop(tokio::time::timeout(DRAIN, drained).await);
         connections.shutdown().await;
+    }
+}
+
+/// A download has a dedicated connection. The others keep the short timeout, which detects a dead Raft stream.
+fn write_timeout_for(first_bytes: &[u8], timeout: Duration) -> Duration {
+    match first_bytes.strip_prefix(b"POST ") {
+        Some(path) if path.starts_with(routes::SNAPSHOT.as_bytes()) => {
+            timeout.max(DOWNLOAD_WRITE_TIMEOUT)
+        }
+        _ => timeout,
     }
 }
 

@@ -109,3 +109,23 @@ async fn a_client_that_reuses_connections_gets_the_current_response() {
         assert_eq!(answer.header("connection"), Some("close"));
     }
 }
+
+#[tokio::test]
+async fn only_a_repair_download_gets_the_long_write_timeout() {
+    let short = Duration::from_secs(5);
+    for (path, expected) in [
+        (routes::SNAPSHOT, DOWNLOAD_WRITE_TIMEOUT),
+        ("/raft/stream/message/1", short),
+    ] {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let url = format!("http://{}", listener.local_addr().unwrap());
+        let (client, request) = (client(), routes::request(path, 1, &()));
+        let download = client.transport().download(&url, request, Duration::MAX);
+        let chosen = async {
+            let (stream, _) = listener.accept().await.unwrap();
+            let mut stream = BufReader::with_capacity(PEEK_BYTES, stream);
+            write_timeout_for(stream.fill_buf().await.unwrap(), short)
+        };
+        assert_eq!(tokio::join!(chosen, download).0, expected, "{path}");
+    }
+}
