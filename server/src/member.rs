@@ -27,7 +27,7 @@ pub(crate) mod reads;
 pub(crate) mod reconfigure;
 pub(crate) mod remote;
 pub(crate) mod replace;
-mod reports;
+pub(crate) mod reports;
 pub(crate) mod summary;
 pub(crate) mod times;
 mod v2;

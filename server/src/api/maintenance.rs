@@ -14,6 +14,7 @@ use varve_state::apply::Applied;
 use super::blocking::blocking;
 use super::header;
 use super::kv::unexpected;
+use crate::duties::corruption;
 use crate::member::core::Core;
 
 mod defragment;
@@ -118,24 +119,20 @@ pub(super) async fn hash_kv(
     core: &Arc<Core>,
     request: HashKvRequest,
 ) -> Result<EncodedMessage, Status> {
-    let core = Arc::clone(core);
-    blocking(move || {
-        let began = Instant::now();
-        let hash = core.store().hash_kv(request.revision)?;
-        core.metrics().observe_hash_kv(began.elapsed());
-        let hash_revision = if core.config().compat.has_36_fields() {
-            hash.hash_revision
-        } else {
-            0
-        };
-        Ok(EncodedMessage::encode(&HashKvResponse {
-            header: Some(header::message(&core.header(), hash.current_revision)),
-            hash: hash.hash,
-            compact_revision: hash.compact_revision,
-            hash_revision,
-        }))
-    })
-    .await
+    let began = Instant::now();
+    let hash = corruption::hash(core, request.revision).await?;
+    core.metrics().observe_hash_kv(began.elapsed());
+    let hash_revision = if core.config().compat.has_36_fields() {
+        hash.hash_revision
+    } else {
+        0
+    };
+    Ok(EncodedMessage::encode(&HashKvResponse {
+        header: Some(header::message(&core.header(), hash.current_revision)),
+        hash: hash.hash,
+        compact_revision: hash.compact_revision,
+        hash_revision,
+    }))
 }
 
 /// Hands leadership over. etcd's answer has no header.

@@ -2,7 +2,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::TryFutureExt as _;
+use futures_util::future::{join_all, try_join};
 use varve_mvcc::HashKv;
 use varve_raftnode::membership::Member;
 use varve_state::directory::evidence::Fingerprint;
@@ -10,15 +11,15 @@ use varve_state::directory::evidence::Fingerprint;
 use super::corruption::peer_hash;
 use crate::member::core::Core;
 use crate::member::digest::{Missed, Pinned, REACH_TIMEOUT};
+use crate::member::reports::spawn_cancellable;
 use crate::peers::client::PeerError;
 use crate::peers::routes::{self, Digest, Standing, StateRequest, StateResponse};
-use crate::runtime::spawn_blocking;
 use crate::seeded::RecoveryBug;
 
 /// Attempts to find an index that no member has passed and all of them reach.
 const ATTEMPTS: u32 = 8;
 const PIN_TIMEOUT: Duration = REACH_TIMEOUT.saturating_add(Duration::from_secs(2));
-/// A peer has to read its whole database to respond.
+/// The time for reading the database is added to this.
 const HASH_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// How fast the members read their databases.
@@ -181,28 +182,36 @@ pub(crate) async fn respond(
 }
 
 async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>, speed: Speed) -> Result<State, String> {
-    let (core, waiting) = (Arc::clone(core), Arc::new(()));
-    let caller = Arc::downgrade(&waiting);
-    let read = move || {
+    let core = Arc::clone(core);
+    let read = move |is_wanted: &dyn Fn() -> bool| {
         Ok(State {
             digest: match speed {
-                Speed::Paced => {
-                    pinned.paced_digest(&core.scrub_pacer, || caller.strong_count() > 0)?
-                }
+                Speed::Paced => pinned.paced_digest(&core.scrub_pacer, is_wanted)?,
                 Speed::Full => pinned.digest()?,
             },
             is_copy: core.database_is_copy(),
             is_from_log: fingerprint(&core).is_some_and(|found| found.is_from_empty),
         })
     };
-    let state = spawn_blocking(read).await;
+    let state = spawn_cancellable(read).await;
     state.map_err(|error| error.to_string())?
 }
 
-/// This member's side of a comparison with etcd.
+/// This member's side of a comparison with etcd. Dropping the future ends the scan.
 pub(super) async fn hash(core: &Arc<Core>, revision: i64) -> Result<HashKv, String> {
     let core = Arc::clone(core);
-    let hashed = spawn_blocking(move || core.readers().hash_kv(core.store(), revision));
+    let hashed = spawn_cancellable(move |is_wanted| {
+        let held = core.readers().hold("hash", ());
+        let held = held.map_err(|yielded| yielded.to_string())?;
+        held.scan(|(), proceed| {
+            core.store().hash_kv_while(revision, &|| {
+                if !is_wanted() {
+                    held.release();
+                }
+                proceed()
+            })
+        })
+    });
     hashed.await.map_err(|error| error.to_string())?
 }
 
@@ -233,8 +242,8 @@ async fn ask(
     let request = routes::request(routes::STATE, core.header().cluster_id, &body);
     let timeout = match hash {
         None => PIN_TIMEOUT,
-        Some(Speed::Full) => HASH_TIMEOUT,
-        Some(Speed::Paced) => HASH_TIMEOUT + paced_duration(core),
+        Some(Speed::Full) => HASH_TIMEOUT + core.scan_allowance(),
+        Some(Speed::Paced) => HASH_TIMEOUT + core.scan_allowance() + paced_duration(core),
     };
     let response = core.peer_client().call_member(member, request, timeout);
     response.await.ok()?
@@ -363,21 +372,21 @@ pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
         return compared.standing();
     }
     // etcd can confirm the keys. Its releases hash differently, so a mismatch proves nothing.
-    let revision = core.store().revision();
-    let hashes = join_all(voters.iter().map(async |voter| {
+    let urls = join_all(voters.iter().map(|voter| etcd_url(core, voter))).await;
+    // etcd applies no writes during its scan, so only one voter at a time gets a request.
+    for (voter, url) in voters.iter().zip(urls) {
         // A comparison with a Varve member that was interrupted must not pass on the keys alone.
-        etcd_url(core, voter).await.ok()??;
-        peer_hash(core, voter, revision).await
-    }))
-    .await;
-    if hashes.iter().any(Option::is_some)
-        && !core.database_is_copy()
-        && let Ok(own) = hash(core, revision).await
-        && hashes.iter().flatten().any(|theirs| {
-            (theirs.hash, theirs.compact_revision) == (own.hash, own.compact_revision)
-        })
-    {
-        return Standing::Confirmed;
+        if !matches!(url, Ok(Some(_))) || core.database_is_copy() {
+            continue;
+        }
+        // The scans start together, because a compaction between them would make the hashes incomparable.
+        let revision = core.store().revision();
+        let theirs = peer_hash(core, voter, revision).map_err(|error| error.to_string());
+        if let Ok((own, theirs)) = try_join(hash(core, revision), theirs).await
+            && (theirs.hash, theirs.compact_revision) == (own.hash, own.compact_revision)
+        {
+            return Standing::Confirmed;
+        }
     }
     Standing::Unconfirmed
 }

@@ -19,8 +19,8 @@ use varve_state::StartError;
 use varve_state::directory::advice;
 
 use crate::member::core::Core;
-use crate::peers::client::PeerError;
-use crate::runtime::spawn_blocking;
+use crate::member::reports::spawn_cancellable;
+use crate::peers::client::{PROBE_PATH, PeerError};
 
 /// What a member is asked for, in Go's JSON.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,7 +114,7 @@ pub(crate) async fn initial(core: &Arc<Core>) -> Result<(), StartError> {
         .await
         .map_err(|e| StartError::Other(format!("{own_id} failed to fetch hash ({e})")))?;
     let mut differ = 0;
-    for (id, answer) in peer_hashes(core, own.hash_revision).await {
+    for (id, answer) in hashes_to_compare(core, &own).await {
         let Some(theirs) = answer else { continue };
         if theirs.hash == own.hash {
             continue;
@@ -168,7 +168,7 @@ pub(crate) async fn run_compact_hash(core: Arc<Core>, every: Duration) {
 
 async fn compare(core: &Arc<Core>) -> Result<(), Status> {
     let before = hash(core, 0).await?;
-    let peers = peer_hashes(core, before.hash_revision).await;
+    let peers = hashes_to_compare(core, &before).await;
     core.linearizable_read().await?;
     let after = hash(core, 0).await?;
     let own = (core.member_id(), &before, &after);
@@ -224,8 +224,9 @@ async fn compare_compactions(core: &Arc<Core>, checked: &mut i64) {
     let mut own = core.store().compaction_hashes();
     own.retain(|hash| hash.hash_revision > *checked);
     own.sort_by_key(|hash| std::cmp::Reverse(hash.hash_revision));
+    let mut silent = Vec::new();
     for hash in own {
-        let peers = peer_hashes(core, hash.hash_revision).await;
+        let peers = peer_hashes(core, hash.hash_revision, &mut silent).await;
         if peers.is_empty() {
             continue;
         }
@@ -306,36 +307,75 @@ async fn raise(core: &Core, member_id: u64) {
     }
 }
 
-/// This member's hash of everything up to a revision; 0 for all.
+/// This member's hash of everything up to a revision; 0 for all. Dropping the future ends the scan.
 pub(crate) async fn hash(core: &Arc<Core>, revision: i64) -> Result<HashKv, Status> {
     let core = Arc::clone(core);
-    spawn_blocking(move || Ok(core.store().hash_kv(revision)?))
+    let hash = spawn_cancellable(move |is_wanted| core.store().hash_kv_while(revision, is_wanted))
         .await
-        .unwrap_or_else(|e| Err(Status::internal(format!("a worker thread failed: {e}"))))
+        .map_err(|e| Status::internal(format!("a worker thread failed: {e}")))??;
+    Ok(hash.expect("the scan continues while its caller waits"))
 }
 
-/// The hashes of all other members.
-async fn peer_hashes(core: &Core, revision: i64) -> Vec<PeerHash> {
-    let others = core.other_members().into_iter();
-    let asked = others.map(|m| async move { (m.id, peer_hash(core, &m, revision).await) });
-    join_all(asked).await
-}
-
-pub(super) async fn peer_hash(core: &Core, member: &Member, revision: i64) -> Option<HashAnswer> {
-    for url in &member.peer_urls {
-        match ask(core, url, revision, core.config().request_timeout()).await {
-            Ok(answer) => return Some(answer),
-            Err(error) => tracing::warn!(
-                requested_revision = revision,
-                remote_peer_endpoint = url,
-                %error,
-                "failed hash kv request"
-            ),
-        }
+/// The peers' hashes at the revision of `own`. Warns if none is comparable, because the check then passes, as in etcd.
+async fn hashes_to_compare(core: &Core, own: &HashKv) -> Vec<PeerHash> {
+    let peers = peer_hashes(core, own.hash_revision, &mut Vec::new()).await;
+    let mut answers = peers.iter().filter_map(|(_, answer)| *answer);
+    if !peers.is_empty() && !answers.any(|it| it.compact_revision == own.compact_revision) {
+        tracing::warn!("no peer returned a comparable hash; the corruption check proves nothing");
     }
-    None
+    peers
 }
 
+/// The hashes of all other members. Those that do not respond are added to `silent`, and get no further requests, because
+/// etcd continues a scan after its caller has left.
+async fn peer_hashes(core: &Core, revision: i64, silent: &mut Vec<u64>) -> Vec<PeerHash> {
+    let asked = core.other_members().into_iter().map(|member| {
+        let is_silent = silent.contains(&member.id);
+        async move {
+            if is_silent {
+                return (member.id, None);
+            }
+            (member.id, Some(peer_hash(core, &member, revision).await))
+        }
+    });
+    let mut hashes = Vec::new();
+    for (id, result) in join_all(asked).await {
+        if matches!(result, Some(Err(PeerError::NoAnswer(_)))) {
+            silent.push(id);
+        }
+        hashes.push((id, result.and_then(Result::ok)));
+    }
+    hashes
+}
+
+pub(super) async fn peer_hash(
+    core: &Core,
+    member: &Member,
+    revision: i64,
+) -> Result<HashAnswer, PeerError> {
+    let timeout = core.config().request_timeout();
+    let mut failure = varve_raftnode::PeerError::NoUrls.into();
+    for url in &member.peer_urls {
+        let answer = async {
+            // A frozen peer must not delay a start for as long as a scan may take.
+            core.peer_client().get(url, PROBE_PATH, timeout).await?;
+            ask(core, url, revision, timeout).await
+        };
+        failure = match answer.await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        tracing::warn!(
+            requested_revision = revision,
+            remote_peer_endpoint = url,
+            error = %failure,
+            "failed hash kv request"
+        );
+    }
+    Err(failure)
+}
+
+/// Requests a peer's hash. The time for its scan is added to `timeout`.
 pub(super) async fn ask(
     core: &Core,
     url: &str,
@@ -361,7 +401,7 @@ pub(super) async fn ask(
             url,
             "/members/hashkv",
             (headers, body.into()),
-            timeout,
+            timeout + core.scan_allowance(),
         )
         .await?;
     if answer.status != StatusCode::OK {

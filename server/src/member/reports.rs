@@ -2,17 +2,33 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::task::JoinError;
 use tokio::time::Instant;
 use varve_diagnosis::reports::{LimitUse, Space, Watchers};
 
 use super::core::Core;
 use crate::observe::metrics::LimitUsage;
 use crate::observe::space::Scan;
+use crate::peers::client::scan_allowance;
 use crate::runtime::{spawn_blocking, unix_ms};
 
 const GROWTH_WINDOW_MS: u64 = 5 * 60 * 1000;
 
+/// Runs `scan` on a worker thread. Its argument returns false once this future is dropped.
+pub(crate) async fn spawn_cancellable<T: Send + 'static>(
+    scan: impl FnOnce(&dyn Fn() -> bool) -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    let caller = Arc::new(());
+    let waits = Arc::downgrade(&caller);
+    spawn_blocking(move || scan(&|| waits.strong_count() > 0)).await
+}
+
 impl Core {
+    /// The [`scan_allowance`] of a peer with the same data as this member.
+    pub(crate) fn scan_allowance(&self) -> Duration {
+        scan_allowance(self.store().backend().sizes().total_bytes)
+    }
+
     /// Scans the versions under a prefix. Dropping the future ends the scan.
     pub(crate) async fn space(&self, prefix: Vec<u8>, only_recent: bool) -> Result<Space, String> {
         let (view, now) = (self.store().read(), unix_ms());
@@ -24,9 +40,7 @@ impl Core {
             window: Duration::from_millis(now.saturating_sub(since_ms)),
             only_recent,
         };
-        let caller = Arc::new(());
-        let waits = Arc::downgrade(&caller);
-        let scanned = spawn_blocking(move || scan.run(&view, || waits.strong_count() > 0)).await;
+        let scanned = spawn_cancellable(move |is_wanted| scan.run(&view, is_wanted)).await;
         let mut space = scanned
             .map_err(|error| error.to_string())?
             .map_err(|error| error.to_string())?;

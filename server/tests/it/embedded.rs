@@ -1,4 +1,5 @@
 //! Members that run inside the test process.
+mod abandoned_scans;
 mod blocked_reads;
 mod client;
 mod custom_engine;

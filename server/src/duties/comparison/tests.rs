@@ -82,3 +82,53 @@ fn a_copy_is_not_confirmed_by_its_source_alone() {
     assert!(!comparison(true, &[same]).confirms_copy());
     assert!(comparison(true, &[same, same]).confirms_copy());
 }
+
+#[cfg(feature = "stepped")]
+mod slow_peers {
+    use http::StatusCode;
+    use varve_raftnode::membership::to_json;
+
+    use super::*;
+    use crate::duties::corruption::HashAnswer;
+    use crate::stepped;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    #[test]
+    fn etcd_voters_scan_one_at_a_time_until_one_matches() {
+        let (member, core) = stepped::Member::with_mock_peers();
+        let own = HashAnswer::from(core.store().hash_kv(0).unwrap());
+        let scan_time = core.config().request_timeout() + SECOND;
+        for (matching, standing, expected) in [
+            ("2", Standing::Confirmed, &[">2", "<2"][..]),
+            ("3", Standing::Confirmed, &[">2", "<2", ">3", "<3"]),
+            ("", Standing::Unconfirmed, &[">2", "<2", ">3", "<3"]),
+        ] {
+            let etcd = |url: &str, request: &http::Request<_>| {
+                let hash = own.hash ^ u32::from(url != matching);
+                let answer = to_json(&HashAnswer { hash, ..own });
+                Some(match request.uri().path() {
+                    "/members/hashkv" => (scan_time, StatusCode::OK, answer),
+                    _ => (Duration::ZERO, StatusCode::NOT_FOUND, String::new()),
+                })
+            };
+            let (found, events) = member.run_against(etcd, confirm(&core, 4));
+            assert_eq!(found, standing, "{matching}");
+            assert_eq!(events, expected, "{matching}");
+        }
+    }
+
+    #[test]
+    fn the_timeout_of_a_comparison_grows_with_the_database() {
+        let (member, core) = stepped::Member::with_mock_peers();
+        let state = StateResponse::State {
+            digest: Digest::default(),
+            is_copy: false,
+            is_from_log: false,
+        };
+        let varve = |_: &str, _: &_| Some((HASH_TIMEOUT + SECOND, StatusCode::OK, to_json(&state)));
+        let peer = &core.other_members()[0];
+        let (response, _) = member.run_against(varve, ask(&core, peer, 1, Some(Speed::Full)));
+        assert!(response.is_some());
+    }
+}

@@ -73,3 +73,51 @@ fn requests_and_answers_are_go_s_json() {
     answer.hash_revision = 0;
     assert_eq!(serde_json::from_str::<HashAnswer>(text).unwrap(), answer);
 }
+
+#[cfg(feature = "stepped")]
+mod slow_peers {
+    use varve_raftnode::membership::to_json;
+
+    use super::*;
+    use crate::stepped;
+
+    #[test]
+    fn the_initial_check_waits_for_a_scan_of_a_large_database() {
+        let (member, core) = stepped::Member::with_mock_peers();
+        let mut theirs = HashAnswer::from(core.store().hash_kv(0).unwrap());
+        theirs.hash ^= 1;
+        let scan_time = core.config().request_timeout() + Duration::from_secs(1);
+        let peers = |_: &str, request: &http::Request<_>| {
+            let scans = u32::from(request.uri().path() == "/members/hashkv");
+            Some((scan_time * scans, StatusCode::OK, to_json(&theirs)))
+        };
+        let (result, _) = member.run_against(peers, initial(&core));
+        let error = result.unwrap_err().to_string();
+        assert!(error.contains("found data inconsistency"), "{error}");
+    }
+
+    #[test]
+    fn a_frozen_peer_does_not_get_the_time_for_a_scan() {
+        let (member, core) = stepped::Member::with_mock_peers();
+        let (result, events) = member.run_against(|_, _| None, initial(&core));
+        result.unwrap();
+        assert!(events.is_empty(), "{events:?}");
+    }
+
+    #[test]
+    fn a_peer_that_is_still_scanning_gets_no_request_for_an_older_compaction() {
+        let (member, core) = stepped::Member::with_mock_peers();
+        let peers = |url: &str, request: &http::Request<_>| {
+            let responds = url == "2" || request.uri().path() != "/members/hashkv";
+            responds.then(|| (Duration::ZERO, StatusCode::BAD_REQUEST, String::new()))
+        };
+        let round = async {
+            let mut silent = Vec::new();
+            peer_hashes(&core, 9, &mut silent).await;
+            peer_hashes(&core, 5, &mut silent).await
+        };
+        let (hashes, events) = member.run_against(peers, round);
+        assert_eq!(hashes, [(2, None), (3, None)]);
+        assert_eq!(events, [">2", ">3", "<2", ">2", "<2"]);
+    }
+}

@@ -23,6 +23,7 @@ const MIN_PAUSE: Duration = Duration::from_secs(10);
 const MAX_PAUSE: Duration = Duration::from_hours(4);
 /// Replaces `PAUSE_FACTOR` for the one scan that confirms a mismatch.
 const CONFIRM_FACTOR: u32 = 10;
+/// The time for reading the database is added to this.
 const SCAN_TIMEOUT: Duration = Duration::from_mins(1);
 /// How often a result of the same kind is logged again.
 const LOG_INTERVAL: Duration = Duration::from_mins(5);
@@ -35,6 +36,7 @@ type Compared = Result<Outcome, String>;
 struct Voter {
     /// The end of the last scan, or of a comparison that replaced one.
     paused_at: Option<Instant>,
+    /// Includes this member's scan, which precedes even a request that the voter rejects.
     scan_time: Duration,
     /// Whether the next scan follows a first mismatch.
     is_confirming: bool,
@@ -114,14 +116,13 @@ impl Voter {
     }
 
     async fn scan(&mut self, core: &Arc<Core>, url: &str, revision: i64) -> Compared {
-        (self.scan_time, self.is_confirming) = (Duration::ZERO, false);
+        self.is_confirming = false;
         let store = core.store();
         let revision = revision
             .max(store.compact_revision() + 1)
             .min(store.revision());
-        let own = hash(core, revision).await?;
         let began = Instant::now();
-        let compared = compare(core, url, own).await;
+        let compared = async { compare(core, url, hash(core, revision).await?).await }.await;
         self.scan_time = began.elapsed();
         compared
     }
@@ -198,3 +199,7 @@ fn outcome(own: HashKv, theirs: HashAnswer) -> Compared {
         Ok(Outcome::Mismatch(own.hash_revision))
     }
 }
+
+#[cfg(test)]
+#[cfg(feature = "stepped")]
+mod tests;

@@ -149,4 +149,17 @@ fn members_with_equal_contents_pass_the_checks() {
     group.seats[follower].stop();
     group.restart(follower);
     assert!(group.seats[follower].output().contains(PASSED));
+
+    const UNCOMPARED: &str = "no peer returned a comparable hash";
+    assert!(!group.seats[follower].output().contains(UNCOMPARED));
+    for seat in &mut group.seats {
+        seat.kill();
+    }
+    group.start(follower, &[0, 1, 2], "existing");
+    wait_for("the warning of a member without peers", || {
+        group.seats[follower]
+            .output()
+            .contains(UNCOMPARED)
+            .then_some(())
+    });
 }
