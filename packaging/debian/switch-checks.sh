@@ -34,7 +34,7 @@ check_data() {
 
 # Another member would lose its directory, and then start an empty cluster, or lose access to its files.
 check_other_members() {
-    local found pid own path roots=("$old_home")
+    local found members pid own path roots=("$old_home")
     own=$(systemctl show -P MainPID etcd varve)
     while IFS=/ read -r _ _ pid _; do
         grep -qx "$pid" <<< "$own" || fail "process $pid, another member, runs as the user $from and may share files that" \
@@ -46,11 +46,15 @@ check_other_members() {
             if [[ -d $found && $(stat -L -c %U "$found") = "$from" ]]; then roots+=("$found"); fi
         done < <(ancestors "$path")
     done
+    [ -e "$old_home" ] || roots=("${roots[@]:1}")
+    [ "${#roots[@]}" -gt 0 ] || return 0
+    members=$(find -H "${roots[@]}" -ignore_readdir_race -type d -path '*/member/snap' -prune -print) ||
+        fail "failed to search ${roots[*]} for other members. Fix the error above"
     # The package's first start leaves `default` behind if the operator then chooses another directory.
     while IFS= read -r found; do
-        [[ $found -ef $data || $found -ef $old_home/default ]] || fail "$found is not this member's data directory," \
+        [[ -z $found || $found -ef $data || $found -ef $old_home/default ]] || fail "$found is not this member's data directory," \
             "$data, but would move or change its owner with it. Move it elsewhere, and change any service that uses it"
-    done < <(find -H "${roots[@]}" -type d -path '*/member/snap' -prune -print 2> /dev/null | sed 's#/member/snap$##')
+    done < <(printf '%s\n' "$members" | sed 's#/member/snap$##')
 }
 
 # etcd ignores a variable that it does not know. Without --certs-dir, it would then serve plaintext.

@@ -173,6 +173,12 @@ class Migration(unittest.TestCase):
                 "/b/events is not this member's",
                 reset,
             ),
+            (
+                """printf '%s\\n' '#!/bin/sh' '[ "$1" != -H ] && exec /usr/bin/find "$@"' > /usr/local/bin/find
+                chmod +x /usr/local/bin/find""",
+                "failed to search /var/lib/etcd",
+                "rm /usr/local/bin/find",
+            ),
             (SECOND_MEMBER, "another member", "systemctl stop events"),
         ]:
             host.run(setup)
