@@ -5,27 +5,58 @@
 //! written to; free pages may change while the image is read, which no reader of it can notice.
 //!
 //! # Failure model
-//! A damaged page would travel into backups and to other members, whom it then stops. So the last bytes are
-//! given out only after a walk over the tree, whose pages are in memory by then, has found all of it: a
-//! damaged store has no image, but an error that names the page.
+//! A corrupt page would travel into backups and to other members, so the last bytes are withheld until the whole tree
+//! has been found intact. The file is read once, in order, before it is known which pages the tree reaches. Everything
+//! that looks like a node is therefore verified as it passes, and the final walk uses only those results.
+use std::collections::HashMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use varve_backend::bbolt::Meta;
+use bytes::{Buf as _, Bytes};
+use varve_backend::bbolt::{Meta, PageHeader};
 use varve_backend::{Error, Export, Result};
 use varve_vfs::File;
 
+use crate::freelist::Run;
+use crate::page::{MAX_DEPTH, Pages, corrupt};
+use crate::source::{PageBuf, PageSource};
 use crate::view::BtreeSnapshot;
-use crate::walk::{PageSet, claim, each_run};
+use crate::walk::{PageSet, children, claim};
+
+/// The size of a read, unless that would split a node.
+const CHUNK_BYTES: usize = 256 << 10;
+/// A stale or corrupt header must not cause a huge read. The final walk reads any larger node again.
+const MAX_CHUNK_BYTES: usize = 64 << 20;
 
 pub(crate) struct FileExport {
     file: Arc<dyn File>,
     path: PathBuf,
     snapshot: BtreeSnapshot,
-    head: Vec<u8>,
-    len: u64,
-    at: u64,
-    walked: bool,
+    /// Bytes that the caller has yet to read, and the page after them.
+    chunk: Bytes,
+    next_page: u64,
+    /// For each page that has passed, the number of pages of the intact node that starts there, or 0.
+    node_pages: Vec<u16>,
+    /// The children of those nodes that have any.
+    children: HashMap<u64, Vec<u64>>,
+    is_verified: bool,
+}
+
+/// A copy of some pages. Free pages may change at any time, so they must not be read through the map.
+#[derive(Debug)]
+struct Chunk {
+    offset: u64,
+    bytes: Bytes,
+}
+
+impl PageSource for Chunk {
+    fn read(&self, offset: u64, len: usize) -> Result<PageBuf<'_>> {
+        let start = offset.checked_sub(self.offset);
+        let start = start.and_then(|start| usize::try_from(start).ok());
+        let bytes = start.and_then(|start| self.bytes.get(start..start.checked_add(len)?));
+        let outside = || Error::invalid("the node is not within the chunk");
+        bytes.map(PageBuf::Borrowed).ok_or_else(outside)
+    }
 }
 
 impl FileExport {
@@ -41,75 +72,124 @@ impl FileExport {
             let image = meta.encode(id);
             head[at..at + image.len()].copy_from_slice(&image);
         }
-        let len = meta.high_water * page as u64;
         Self {
             file,
             path,
             snapshot,
-            head,
-            len,
-            at: 0,
-            walked: false,
+            chunk: head.into(),
+            next_page: 2,
+            node_pages: vec![0; 2],
+            children: HashMap::new(),
+            is_verified: false,
         }
     }
 
-    /// Looks at every page of the tree, as opening the image would.
-    fn walk(&mut self) -> Result<()> {
-        let state = &self.snapshot.state;
-        let mut seen = PageSet::new(state.meta.high_water);
-        each_run(&state.pages, state.meta.root, &mut |run, _| {
-            claim(&state.pages, &mut seen, run)
-        })?;
-        self.walked = true;
+    /// Reads the next pages, up to the end of every node that starts among them.
+    fn read_chunk(&self) -> Result<Bytes> {
+        let pages = &self.snapshot.state.pages;
+        let (size, first) = (pages.page_size, self.next_page);
+        let left = usize::try_from(pages.high_water - first).unwrap_or(usize::MAX);
+        let limit = left.min(MAX_CHUNK_BYTES.div_ceil(size));
+        let (mut bytes, mut wanted) = (Vec::new(), limit.min(CHUNK_BYTES.div_ceil(size)));
+        while bytes.len() < wanted * size {
+            let (start, mut filled) = (bytes.len(), bytes.len());
+            bytes.resize(wanted * size, 0);
+            while filled < bytes.len() {
+                let offset = pages.offset(first) + filled as u64;
+                match self.file.read_at(&mut bytes[filled..], offset) {
+                    // Only free pages are truncated.
+                    Ok(0) => break,
+                    Ok(read) => filled += read,
+                    Err(error) => return Err(Error::io("read", &self.path, error)),
+                }
+            }
+            for (at, page) in bytes.chunks(size).enumerate().skip(start / size) {
+                let header = PageHeader::decode(page).filter(|h| h.id == first + at as u64);
+                let end = header.map(|header| (at + 1).saturating_add(header.overflow as usize));
+                wanted = wanted.max(end.filter(|end| *end <= limit).unwrap_or(0));
+            }
+        }
+        Ok(bytes.into())
+    }
+
+    /// Records the intact nodes in the chunk. The others are free pages, or the walk will report them.
+    fn note_nodes(&mut self) {
+        let pages = &self.snapshot.state.pages;
+        let source = Arc::new(Chunk {
+            offset: pages.offset(self.next_page),
+            bytes: self.chunk.clone(),
+        });
+        let copy = Pages {
+            source,
+            ..pages.clone()
+        };
+        for page in self.chunk.chunks(pages.page_size) {
+            let id = self.next_page;
+            let header = PageHeader::decode(page).filter(|header| header.id == id);
+            let node = header.and_then(|_| describe(&copy, id).ok());
+            let (len, children) = node.unwrap_or_default();
+            self.node_pages.push(u16::try_from(len).unwrap_or(0));
+            if !children.is_empty() {
+                self.children.insert(id, children);
+            }
+            self.next_page += 1;
+        }
+    }
+
+    /// Checks every node of the tree, as opening the image would.
+    fn walk(&self) -> Result<()> {
+        let (pages, root) = (&self.snapshot.state.pages, self.snapshot.state.meta.root);
+        let (mut seen, mut todo) = (PageSet::new(pages.high_water), vec![(root, 0)]);
+        while let Some((id, depth)) = todo.pop() {
+            let noted = usize::try_from(id).ok();
+            let (len, children) = match noted.and_then(|id| self.node_pages.get(id)) {
+                Some(&len @ 1..) => (len.into(), self.children.get(&id).cloned()),
+                _ => describe(pages, id).map(|(len, children)| (len, Some(children)))?,
+            };
+            claim(pages, &mut seen, Run { start: id, len })?;
+            if depth >= MAX_DEPTH {
+                let (at, expected) = (pages.offset(id), format!("at most {MAX_DEPTH}"));
+                return Err(corrupt(&pages.path, at, "tree depth", expected, "more"));
+            }
+            todo.extend(children.into_iter().flatten().map(|id| (id, depth + 1)));
+        }
         Ok(())
     }
+}
+
+/// Verifies a node, and returns its number of pages and its children.
+fn describe(pages: &Pages, id: u64) -> Result<(u64, Vec<u64>)> {
+    let node = pages.node(id)?;
+    Ok((node.page_count(), children(&node)?))
 }
 
 impl std::fmt::Debug for FileExport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("FileExport")
             .field("txid", &self.snapshot.txid())
-            .field("len", &self.len)
-            .field("at", &self.at)
+            .field("next_page", &self.next_page)
             .finish_non_exhaustive()
     }
 }
 
 impl Export for FileExport {
     fn len(&self) -> u64 {
-        self.len
+        let pages = &self.snapshot.state.pages;
+        pages.offset(pages.high_water)
     }
 
     fn read(&mut self, buf: &mut [u8]) -> Result<usize> {
-        let left = usize::try_from(self.len - self.at).unwrap_or(usize::MAX);
-        let want = buf.len().min(left);
-        let buf = &mut buf[..want];
-        if want == 0 {
-            return Ok(0);
+        let high_water = self.snapshot.state.pages.high_water;
+        if self.chunk.is_empty() && self.next_page < high_water {
+            self.chunk = self.read_chunk()?;
+            self.note_nodes();
         }
-        if want == left && !self.walked {
+        if self.next_page >= high_water && !self.is_verified {
             self.walk()?;
+            self.is_verified = true;
         }
-        let head = usize::try_from(self.at)
-            .ok()
-            .and_then(|at| self.head.get(at..))
-            .unwrap_or(&[]);
-        let got = if head.is_empty() {
-            let io = |e| Error::io("read", &self.path, e);
-            match self.file.read_at(buf, self.at).map_err(io)? {
-                // The file was cut behind what is in use: what was there is free and of no interest.
-                0 => {
-                    buf.fill(0);
-                    want
-                }
-                n => n,
-            }
-        } else {
-            let n = head.len().min(want);
-            buf[..n].copy_from_slice(&head[..n]);
-            n
-        };
-        self.at += got as u64;
-        Ok(got)
+        let len = buf.len().min(self.chunk.len());
+        self.chunk.copy_to_slice(&mut buf[..len]);
+        Ok(len)
     }
 }

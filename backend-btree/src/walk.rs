@@ -102,6 +102,13 @@ pub(crate) fn each_run(
     Ok(())
 }
 
+/// The pages that a node refers to, including the roots of its nested buckets.
+pub(crate) fn children(node: &Node<'_>) -> Result<Vec<u64>> {
+    let mut children = Vec::new();
+    push_children(node, 0, &mut children)?;
+    Ok(children.into_iter().map(|(id, _)| id).collect())
+}
+
 fn push_children(node: &Node<'_>, depth: usize, todo: &mut Vec<(u64, usize)>) -> Result<()> {
     if node.is_branch() {
         let first = todo.len();
