@@ -28,6 +28,20 @@ pub struct Sizes {
     pub open_readers: u64,
 }
 
+/// Upper bounds on a bucket's contents; see [`Snapshot::bucket_size`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct BucketSize {
+    pub(crate) rows: u64,
+    pub(crate) bytes: u64,
+}
+
+impl BucketSize {
+    /// At most `rows` rows, whose uncompressed keys and values have at most `bytes` in total.
+    pub const fn new(rows: u64, bytes: u64) -> Self {
+        Self { rows, bytes }
+    }
+}
+
 /// The result of [`Engine::reclaim`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reclaimed {
@@ -88,6 +102,8 @@ pub trait Engine: Send + Sync + Debug + 'static {
     fn sizes(&self) -> Sizes;
 
     /// Exports the latest commit in bbolt's file format. Later commits do not affect the image.
+    ///
+    /// Writers may be waiting for this call, so it must leave all slow work to the [`Export`].
     fn export(&self) -> Result<Box<dyn Export>>;
 
     /// Returns as much free space to the file system as possible without stopping readers or
@@ -162,6 +178,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// default, for engines that delete without copying, is 0.
     fn bytes_copied_by_delete(&self, _row_bytes: usize) -> usize {
         0
+    }
+
+    /// Compresses the data that is still stored uncompressed. Returns the size in use of the commits before this call,
+    /// which a server compares with its quota before it raises an alarm. The default compresses nothing.
+    fn compress(&self) -> Result<u64> {
+        Ok(self.sizes().in_use_bytes)
     }
 
     /// Returns a bounded amount of space that commits have freed to the file system, and whether there is more.
@@ -260,6 +282,12 @@ pub trait Snapshot: Send + Sync + Debug {
 
     /// The last [`Stamp`] that was committed up to this commit. The default, for engines that store none, is `None`.
     fn stamp(&self) -> Option<Stamp> {
+        None
+    }
+
+    /// The size of a bucket, if it is known without I/O. [`ImageExport`](crate::ImageExport) then reads the bucket once
+    /// instead of twice, and its image is about 8% larger than these bounds.
+    fn bucket_size(&self, _name: &[u8]) -> Option<BucketSize> {
         None
     }
 
@@ -379,7 +407,7 @@ pub trait Scan: Send {
 
 /// A byte image of a store.
 pub trait Export: Send {
-    /// Length of the whole image in bytes.
+    /// Length of the whole image in bytes. The first call may read the whole store, so do not hold a lock.
     fn len(&self) -> u64;
 
     /// Whether the image has no bytes; a valid one always has some.

@@ -1,30 +1,30 @@
-//! A bbolt file image of any engine's snapshot, built left to right.
+//! Streams any engine's snapshot as a bbolt file.
 //!
-//! Made by `export` of engines whose own format is another one; read on the exporting thread. Two passes
-//! over the snapshot: the first lays out pages (leaves full, one after the other, then the branches above
-//! them, bucket by bucket, the bucket of buckets last), the second produces the bytes. Memory: one key
-//! per leaf and the branch pages.
-//!
-//! # Not here
-//! Nested buckets: the engine contract has none.
-use std::sync::Arc;
+//! The file starts with its own length, so each bucket is allotted its pages in advance. A large bucket whose size the
+//! engine knows gets an upper bound, and is read once. Any other is measured by a first pass. The buckets follow each
+//! other, and the bucket of buckets comes last. Nested buckets are an error.
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 
-use crate::bbolt::{
-    BUCKET_FLAG, BucketHeader, ELEMENT_LEN, HEADER_LEN, META_LEN, Meta, NO_FREELIST, PageBuilder,
-};
-use crate::{Direction, Error, Export, KeyRange, Result, Snapshot};
+use crate::bbolt::{BUCKET_FLAG, BUCKET_LEN, ELEMENT_LEN, META_LEN, Meta, NO_FREELIST};
+use crate::{BucketSize, Direction, Error, Export, KeyRange, Result, Snapshot};
+use tree::{Output, PAGE, TreeWriter, max_pages};
 
 #[cfg(test)]
 mod tests;
+mod tree;
 
-const PAGE: usize = 4096;
-/// The number of pages that two rows may share. A larger row wastes at most a sixteenth alone.
-const MAX_PAIR_PAGES: usize = 16;
+/// The rows that one step reads, and the most that [`ImageExport::new`] does.
+const STEP_BYTES: usize = 256 << 10;
+/// A smaller bucket is measured, because its upper bound would be wasteful.
+const MIN_BOUNDED_BYTES: u64 = 4 << 20;
 
 /// Streams any snapshot in bbolt's file format. Use it to implement
 /// [`Engine::export`](crate::Engine::export).
+///
+/// Unless the snapshot knows its [buckets' sizes](Snapshot::bucket_size), the first call of `len` or `read` reads all of
+/// it. If that fails, `read` returns the error.
 ///
 /// ```
 /// use varve_backend::{Batch, Bucket, Engine, Export, ImageExport, MemoryEngine};
@@ -45,291 +45,242 @@ const MAX_PAIR_PAGES: usize = 16;
 #[derive(Debug)]
 pub struct ImageExport {
     snapshot: Arc<dyn Snapshot>,
-    parts: Vec<Part>,
-    next_part: usize,
-    buffer: Vec<u8>,
-    buffer_at: usize,
-    len: u64,
+    plan: OnceLock<Result<Plan>>,
+    /// The name and value of each finished bucket.
+    finished: Vec<(Bytes, Bytes)>,
+    current: Option<BucketWriter>,
+    out: Output,
+    /// How much of the output has been read.
+    out_at: usize,
 }
 
-/// A stretch of the image.
 #[derive(Debug)]
-enum Part {
-    Bytes(Vec<u8>),
-    Leaf { bucket: Bytes, plan: LeafPlan },
+struct Plan {
+    buckets: Vec<Allotment>,
+    root: u64,
+    high_water: u64,
 }
 
-#[derive(Debug, Clone)]
-struct LeafPlan {
-    page: u64,
-    first: Bytes,
-    count: usize,
+#[derive(Debug)]
+struct Allotment {
+    name: Bytes,
+    is_bounded: bool,
+    /// The page after its last one. The pages that it does not use are free.
+    end: u64,
 }
 
-/// What the layout of one bucket needs to know of a leaf while it grows.
-#[derive(Default)]
-struct OpenLeaf {
-    first: Bytes,
-    count: usize,
-    size: usize,
+#[derive(Debug)]
+struct BucketWriter {
+    name: Bytes,
+    tree: TreeWriter,
+    /// Where the scan continues.
+    from: Bytes,
+    /// The bucket's value, once all of its pages are written.
+    value: Option<Bytes>,
 }
 
-struct Layout {
-    parts: Vec<Part>,
-    next_page: u64,
+impl BucketWriter {
+    fn new(name: &Bytes, is_bounded: bool) -> Self {
+        Self {
+            name: name.clone(),
+            tree: TreeWriter::new(0, is_bounded),
+            from: Bytes::new(),
+            value: None,
+        }
+    }
+
+    /// Writes the next rows, and returns their size.
+    fn step(&mut self, snapshot: &dyn Snapshot, out: &mut Output) -> Result<usize> {
+        let range = KeyRange::from(self.from.clone());
+        let mut scan = snapshot.scan_bucket_name(&self.name, &range, Direction::Forward)?;
+        let mut bytes = 0;
+        while bytes < STEP_BYTES {
+            let Some((key, value)) = scan.next()? else {
+                self.value = Some(self.tree.finish_bucket(out)?);
+                break;
+            };
+            bytes += ELEMENT_LEN + key.len() + value.len();
+            if bytes >= STEP_BYTES {
+                self.from = [&key[..], &[0]].concat().into();
+            }
+            self.tree.push(key, value, out)?;
+        }
+        crate::copy::reject_nested(&self.name, &*scan)?;
+        Ok(bytes)
+    }
 }
 
-impl ImageExport {
-    /// Computes the image's layout, which reads the entire snapshot once.
-    pub fn new(snapshot: Arc<dyn Snapshot>) -> Result<Self> {
-        let mut layout = Layout {
-            parts: Vec::new(),
+/// Writes the bucket of buckets, and returns its root.
+fn write_root(buckets: Vec<(Bytes, Bytes)>, out: &mut Output) -> Result<u64> {
+    let mut tree = TreeWriter::new(BUCKET_FLAG, false);
+    for (name, value) in buckets {
+        tree.push(name, value, out)?;
+    }
+    tree.finish(out)
+}
+
+/// The size of a bucket's elements, keys and values.
+fn leaf_bytes(size: BucketSize) -> u64 {
+    size.bytes + size.rows * ELEMENT_LEN as u64
+}
+
+/// Estimates the length of a snapshot's [`ImageExport`] without I/O. `None` unless it knows its
+/// [buckets' sizes](Snapshot::bucket_size).
+pub fn estimated_image_bytes(snapshot: &dyn Snapshot) -> Option<u64> {
+    let pages = |name: &Bytes| {
+        Some(match leaf_bytes(snapshot.bucket_size(name)?) {
+            bytes @ MIN_BOUNDED_BYTES.. => max_pages(bytes),
+            bytes => bytes / PAGE as u64,
+        })
+    };
+    let buckets = snapshot.buckets().ok()?;
+    let pages: Option<u64> = buckets.iter().map(pages).sum();
+    // Two meta pages and the bucket of buckets.
+    Some((pages? + 3) * PAGE as u64)
+}
+
+impl Plan {
+    /// `None` if it would have to read more than about `max_bytes`.
+    fn new(snapshot: &dyn Snapshot, max_bytes: usize) -> Result<Option<Self>> {
+        let (mut buckets, mut values, mut read) = (Vec::new(), Vec::new(), 0_usize);
+        let mut out = Output {
+            bytes: Vec::new(),
             next_page: 2,
         };
-        let mut roots = Vec::new();
         for name in snapshot.buckets()? {
-            let value = layout.bucket(&*snapshot, &name)?;
-            roots.push((name, value));
+            let bytes = snapshot.bucket_size(&name).map(leaf_bytes);
+            let bound = bytes.filter(|bytes| *bytes >= MIN_BOUNDED_BYTES);
+            let mut writer = BucketWriter::new(&name, false);
+            let value = loop {
+                if let Some(bytes) = bound {
+                    out.next_page += max_pages(bytes);
+                    break Bytes::from_static(&[0; BUCKET_LEN]);
+                }
+                read = read.saturating_add(writer.step(snapshot, &mut out)?);
+                out.bytes.clear();
+                match writer.value.take() {
+                    Some(value) => break value,
+                    None if read >= max_bytes => return Ok(None),
+                    None => {}
+                }
+            };
+            values.push((name.clone(), value));
+            buckets.push(Allotment {
+                name,
+                is_bounded: bound.is_some(),
+                end: out.next_page,
+            });
         }
-        let root = layout.bucket_of_buckets(&roots)?;
-        let mut head = vec![0; 2 * PAGE];
+        Ok(Some(Self {
+            buckets,
+            root: write_root(values, &mut out)?,
+            high_water: out.next_page,
+        }))
+    }
+
+    fn write_metas(&self, out: &mut Output) {
+        out.bytes.resize(2 * PAGE, 0);
+        out.next_page = 2;
         for txid in [2, 1] {
             let meta = Meta {
                 page_size: u32::try_from(PAGE).expect("4096 fits"),
-                root,
+                root: self.root,
                 sequence: 0,
                 freelist: NO_FREELIST,
-                high_water: layout.next_page,
+                high_water: self.high_water,
                 txid,
             };
             let at = if meta.slot() == 0 { 0 } else { PAGE };
-            head[at..at + META_LEN].copy_from_slice(&meta.encode(meta.slot()));
+            out.bytes[at..at + META_LEN].copy_from_slice(&meta.encode(meta.slot()));
         }
-        layout.parts.insert(0, Part::Bytes(head));
-        let len = layout.next_page * PAGE as u64;
+    }
+}
+
+fn planned<'a>(plan: &'a OnceLock<Result<Plan>>, snapshot: &dyn Snapshot) -> Result<&'a Plan> {
+    let plan = plan.get_or_init(|| {
+        Plan::new(snapshot, usize::MAX).map(|plan| plan.expect("there is no limit"))
+    });
+    plan.as_ref().map_err(Error::clone)
+}
+
+impl ImageExport {
+    /// Starts an export. It reads little, because a caller may be holding a lock.
+    pub fn new(snapshot: Arc<dyn Snapshot>) -> Result<Self> {
+        let plan = Plan::new(&*snapshot, STEP_BYTES)?;
         Ok(Self {
             snapshot,
-            parts: layout.parts,
-            next_part: 0,
-            buffer: Vec::new(),
-            buffer_at: 0,
-            len,
+            plan: plan.map_or_else(OnceLock::new, |plan| Ok(plan).into()),
+            finished: Vec::new(),
+            current: None,
+            out: Output::default(),
+            out_at: 0,
         })
     }
 
-    /// Produces the bytes of the next part; `false` at the end.
+    /// Does one step, which may produce no pages. Returns false at the end.
     fn fill(&mut self) -> Result<bool> {
-        let Some(part) = self.parts.get_mut(self.next_part) else {
+        let (plan, out) = (planned(&self.plan, &*self.snapshot)?, &mut self.out);
+        if out.next_page == 0 {
+            plan.write_metas(out);
+            return Ok(true);
+        }
+        if out.next_page == plan.high_water {
             return Ok(false);
+        }
+        let Some(allotment) = plan.buckets.get(self.finished.len()) else {
+            let root = write_root(self.finished.clone(), out)?;
+            return check_plan(root == plan.root && out.next_page == plan.high_water);
         };
-        self.next_part += 1;
-        self.buffer_at = 0;
-        self.buffer = match part {
-            Part::Bytes(bytes) => std::mem::take(bytes),
-            Part::Leaf { bucket, plan } => leaf_bytes(&*self.snapshot, bucket, plan)?,
-        };
-        Ok(true)
+        let new = || BucketWriter::new(&allotment.name, allotment.is_bounded);
+        let writer = self.current.get_or_insert_with(new);
+        match &writer.value {
+            None => _ = writer.step(&*self.snapshot, out)?,
+            Some(_) if out.next_page < allotment.end => {
+                while out.next_page < allotment.end && out.bytes.len() < STEP_BYTES {
+                    out.bytes.extend_from_slice(&[0; PAGE]);
+                    out.next_page += 1;
+                }
+            }
+            Some(value) => {
+                self.finished.push((allotment.name.clone(), value.clone()));
+                self.current = None;
+            }
+        }
+        check_plan(out.next_page <= allotment.end)
     }
+}
+
+fn check_plan(holds: bool) -> Result<bool> {
+    let error = "the snapshot changed during the export, or a bucket exceeds its reported size";
+    holds.then_some(true).ok_or_else(|| Error::invalid(error))
 }
 
 impl Export for ImageExport {
     fn len(&self) -> u64 {
-        self.len
+        // After an error, the caller must still have a reason to read.
+        let plan = planned(&self.plan, &*self.snapshot);
+        plan.map_or(1, |plan| plan.high_water) * PAGE as u64
     }
 
     fn read(&mut self, buf: &mut [u8]) -> Result<usize> {
-        while self.buffer_at == self.buffer.len() {
-            if !self.fill()? {
-                return Ok(0);
+        while self.out_at == self.out.bytes.len() {
+            self.out.bytes.clear();
+            self.out_at = 0;
+            match self.fill() {
+                Ok(true) => {}
+                Ok(false) => return Ok(0),
+                Err(error) => {
+                    // The step may have taken some of its rows, so it cannot be repeated.
+                    self.out.bytes.clear();
+                    self.plan = Err(error.clone()).into();
+                    return Err(error);
+                }
             }
         }
-        let left = &self.buffer[self.buffer_at..];
+        let left = &self.out.bytes[self.out_at..];
         let n = left.len().min(buf.len());
         buf[..n].copy_from_slice(&left[..n]);
-        self.buffer_at += n;
+        self.out_at += n;
         Ok(n)
-    }
-}
-
-/// The pairs of a leaf, read again.
-fn leaf_pairs(
-    snapshot: &dyn Snapshot,
-    bucket: &[u8],
-    plan: &LeafPlan,
-) -> Result<Vec<(Bytes, Bytes)>> {
-    let range = KeyRange::from(plan.first.clone());
-    let mut scan = snapshot.scan_bucket_name(bucket, &range, Direction::Forward)?;
-    let mut pairs = Vec::with_capacity(plan.count);
-    while pairs.len() < plan.count {
-        let pair = scan.next()?;
-        pairs.push(pair.ok_or_else(|| Error::invalid("the snapshot changed during the export"))?);
-    }
-    Ok(pairs)
-}
-
-fn leaf_builder(pairs: &[(Bytes, Bytes)], flags: u32) -> Result<PageBuilder> {
-    let count = u16::try_from(pairs.len())
-        .map_err(|_| Error::invalid(format!("too many entries for one page: {}", pairs.len())))?;
-    let data = pairs.iter().map(|(k, v)| k.len() + v.len()).sum();
-    let mut builder = PageBuilder::leaf(count, data);
-    for (key, value) in pairs {
-        builder.push_leaf(flags, key, value);
-    }
-    Ok(builder)
-}
-
-fn leaf_bytes(snapshot: &dyn Snapshot, bucket: &[u8], plan: &LeafPlan) -> Result<Vec<u8>> {
-    Ok(leaf_builder(&leaf_pairs(snapshot, bucket, plan)?, 0)?.finish(plan.page, PAGE))
-}
-
-impl OpenLeaf {
-    /// Whether a row of `size` bytes fits the page. As in bbolt, two rows may also share several pages, if that saves one.
-    fn has_room_for(&self, size: usize) -> bool {
-        let together = (self.size + size).div_ceil(PAGE);
-        let apart = self.size.div_ceil(PAGE) + (HEADER_LEN + size).div_ceil(PAGE);
-        together == 1 || (self.count == 1 && together < apart && together <= MAX_PAIR_PAGES)
-    }
-}
-
-impl Layout {
-    fn take_pages(&mut self, size: usize) -> u64 {
-        let page = self.next_page;
-        self.next_page += size.div_ceil(PAGE) as u64;
-        page
-    }
-
-    /// Lays out one bucket and returns the value of its element.
-    fn bucket(&mut self, snapshot: &dyn Snapshot, name: &Bytes) -> Result<Bytes> {
-        let mut scan = snapshot.scan_bucket_name(name, &KeyRange::all(), Direction::Forward)?;
-        let mut open = OpenLeaf {
-            size: HEADER_LEN,
-            ..OpenLeaf::default()
-        };
-        let mut leaves: Vec<LeafPlan> = Vec::new();
-        while let Some((key, value)) = scan.next()? {
-            let size = ELEMENT_LEN + key.len() + value.len();
-            if open.count > 0 && !open.has_room_for(size) {
-                leaves.push(self.close_leaf(&mut open));
-            }
-            if open.count == 0 {
-                open.first = key;
-            }
-            open.count += 1;
-            open.size += size;
-        }
-        crate::copy::reject_nested(name, &*scan)?;
-        if leaves.is_empty() && open.size <= PAGE / 4 {
-            let plan = LeafPlan {
-                page: 0,
-                first: open.first,
-                count: open.count,
-            };
-            let pairs = leaf_pairs(snapshot, name, &plan)?;
-            let mut value = BucketHeader::default().encode().to_vec();
-            value.extend_from_slice(&leaf_builder(&pairs, 0)?.finish_inline());
-            return Ok(Bytes::from(value));
-        }
-        leaves.push(self.close_leaf(&mut open));
-        let children = leaves
-            .iter()
-            .map(|leaf| (leaf.first.clone(), leaf.page))
-            .collect();
-        let parts = leaves.into_iter().map(|plan| Part::Leaf {
-            bucket: name.clone(),
-            plan,
-        });
-        self.parts.extend(parts);
-        let root = self.branches(children)?;
-        Ok(Bytes::copy_from_slice(
-            &BucketHeader { root, sequence: 0 }.encode(),
-        ))
-    }
-
-    fn close_leaf(&mut self, open: &mut OpenLeaf) -> LeafPlan {
-        let page = self.take_pages(open.size);
-        let done = std::mem::replace(
-            open,
-            OpenLeaf {
-                size: HEADER_LEN,
-                ..OpenLeaf::default()
-            },
-        );
-        LeafPlan {
-            page,
-            first: done.first,
-            count: done.count,
-        }
-    }
-
-    /// Builds the levels above some pages; returns the root.
-    fn branches(&mut self, mut children: Vec<(Bytes, u64)>) -> Result<u64> {
-        while children.len() > 1 {
-            let mut above = Vec::new();
-            let mut rest = &children[..];
-            while !rest.is_empty() {
-                let take = branch_len(rest);
-                let (now, later) = rest.split_at(take);
-                rest = later;
-                let data: usize = now.iter().map(|(key, _)| key.len()).sum();
-                let count = u16::try_from(take).map_err(|_| {
-                    Error::invalid(format!("too many children for one page: {take}"))
-                })?;
-                let mut builder = PageBuilder::branch(count, data);
-                for (key, page) in now {
-                    builder.push_branch(key, *page);
-                }
-                let page = self.take_pages(HEADER_LEN + take * ELEMENT_LEN + data);
-                self.parts.push(Part::Bytes(builder.finish(page, PAGE)));
-                above.push((now[0].0.clone(), page));
-            }
-            children = above;
-        }
-        Ok(children[0].1)
-    }
-
-    fn bucket_of_buckets(&mut self, elements: &[(Bytes, Bytes)]) -> Result<u64> {
-        let mut children = Vec::new();
-        let mut rest = elements;
-        loop {
-            let mut size = HEADER_LEN;
-            let fits = rest.iter().take_while(|(key, value)| {
-                size += ELEMENT_LEN + key.len() + value.len();
-                size <= PAGE
-            });
-            let take = fits.count().max(1).min(rest.len());
-            let (now, later) = rest.split_at(take);
-            rest = later;
-            let data: usize = now.iter().map(|(k, v)| k.len() + v.len()).sum();
-            let page = self.take_pages(HEADER_LEN + now.len() * ELEMENT_LEN + data);
-            self.parts.push(Part::Bytes(
-                leaf_builder(now, BUCKET_FLAG)?.finish(page, PAGE),
-            ));
-            children.push((
-                now.first().map(|(k, _)| k.clone()).unwrap_or_default(),
-                page,
-            ));
-            if rest.is_empty() {
-                return self.branches(children);
-            }
-        }
-    }
-}
-
-/// How many children go on one branch page: what fits, at least two, and never leaving one alone.
-fn branch_len(children: &[(Bytes, u64)]) -> usize {
-    let mut size = HEADER_LEN;
-    let fits = children
-        .iter()
-        .take_while(|(key, _)| {
-            size += ELEMENT_LEN + key.len();
-            size <= PAGE
-        })
-        .count()
-        .max(2)
-        .min(children.len());
-    match children.len() - fits {
-        1 if fits > 2 => fits - 1,
-        1 => fits + 1,
-        _ => fits,
     }
 }

@@ -55,10 +55,10 @@ pub use batch::Batch;
 pub use bucket::Bucket;
 pub use copy::copy;
 pub use engine::{
-    Checkpoint, Engine, Export, Hint, Reclaimed, Scan, ScrubPosition, Sizes, Snapshot,
+    BucketSize, Checkpoint, Engine, Export, Hint, Reclaimed, Scan, ScrubPosition, Sizes, Snapshot,
 };
 pub use error::{Error, ErrorKind, Result};
-pub use image::ImageExport;
+pub use image::{ImageExport, estimated_image_bytes};
 pub use index_file::{IndexAccess, IndexFile};
 pub use limits::{MAX_KEY_LEN, MAX_VALUE_LEN};
 pub use locator::Locator;

@@ -107,6 +107,12 @@ impl Memory {
         self.rows.is_empty()
     }
 
+    /// The number of changes, and the size of their keys and values. Both include outdated ones.
+    pub(crate) fn size_bound(&self) -> (u64, u64) {
+        let count: usize = self.rows.iter().map(|row| row.changes.len()).sum();
+        (count as u64, (self.bytes() - count * OVERHEAD) as u64)
+    }
+
     /// Memory that is taken, what is outdated included.
     pub(crate) fn bytes(&self) -> usize {
         self.rows.iter().map(|row| row.bytes).sum()

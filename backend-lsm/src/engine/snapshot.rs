@@ -3,9 +3,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot, Stamp};
+use varve_backend::{Bucket, BucketSize, Direction, KeyRange, Result, Scan, Snapshot, Stamp};
 
 use crate::content::Found;
+use crate::content::run::Run;
 use crate::content::scan::{LsmScan, NoScan};
 use crate::version::Version;
 
@@ -43,6 +44,16 @@ impl Snapshot for LsmSnapshot {
 
     fn stamp(&self) -> Option<Stamp> {
         self.version.buckets.stamp
+    }
+
+    fn bucket_size(&self, name: &[u8]) -> Option<BucketSize> {
+        let content = self.version.buckets.get(name)?;
+        let (mut rows, mut bytes) = content.memory.size_bound();
+        for slot in content.runs().flat_map(Run::slots) {
+            rows += u64::from(slot.live_entries());
+            bytes += slot.live_bytes();
+        }
+        Some(BucketSize::new(rows, bytes))
     }
 
     fn has_bucket(&self, bucket: Bucket) -> Result<bool> {
