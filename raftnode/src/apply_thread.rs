@@ -20,7 +20,7 @@ use crate::error::RequestError;
 use crate::event::{ApplyJob, Event};
 use crate::mailbox::{Mailbox, Outside};
 use crate::snapshotter::Job as SnapshotJob;
-use crate::state_machine::{Fatal, Reconfigure, StateExport, StateMachine, Transport};
+use crate::state_machine::{Fatal, PendingExport, Reconfigure, StateMachine, Transport};
 use crate::status::Published;
 
 /// Completions of fewer bytes than this do not wake the raft thread by themselves: it learns of them
@@ -262,20 +262,20 @@ impl ApplyWork {
                 ..Outcome::default()
             });
         };
-        tracing::info!(index = snapshot.metadata.index, to = %format_args!("{to:x}"), bytes = state.len, "sending snapshot");
+        tracing::info!(index = snapshot.metadata.index, to = %format_args!("{to:x}"), "sending snapshot");
         message.snapshot = Some(snapshot);
-        self.transport.send_snapshot(message, state);
+        self.transport.send_pending_snapshot(message, state);
         Ok(Outcome::default())
     }
 
     /// The applied state, unless it is below `min_index` or the WAL is still being replayed. During the replay the
     /// database is ahead of the applied index, so a receiver would apply some entries twice.
-    fn export(&mut self, min_index: u64) -> Result<Option<(Snapshot, StateExport)>, Fatal> {
+    fn export(&mut self, min_index: u64) -> Result<Option<(Snapshot, PendingExport)>, Fatal> {
         let index = self.published.applied.get();
         if index < min_index || index < self.state_machine.durable_index() {
             return Ok(None);
         }
-        let mut state = self.state_machine.export()?;
+        let mut state = self.state_machine.begin_export()?;
         let snapshot = Snapshot {
             data: Some(std::mem::take(&mut state.data)),
             metadata: SnapshotMetadata {

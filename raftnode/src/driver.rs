@@ -293,6 +293,7 @@ impl Driver {
         self.place_leader();
         self.trim_log();
         self.review_retention();
+        self.report_failed_snapshots();
         self.forget_abandoned();
         self.forget_completed_proposals();
         self.release_log(work);
@@ -430,7 +431,7 @@ impl Driver {
                         work.applies.push(ApplyJob::Entries(message));
                     }
                     to if message.r#type == MessageType::MsgSnap as i32 => {
-                        self.outgoing.begin(to);
+                        self.outgoing.begin(to, self.ticks);
                         self.exports.push(ApplyJob::Export(message));
                     }
                     _ => peers.push(message),

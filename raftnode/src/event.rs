@@ -6,7 +6,7 @@ use varve_proto::raftpb::{ConfChange, ConfChangeV2, ConfState, Message, Snapshot
 
 use crate::error::RequestError;
 use crate::progress::ClusterProgress;
-use crate::state_machine::{Fatal, SnapshotWrite, StateExport};
+use crate::state_machine::{Fatal, PendingExport, SnapshotWrite};
 
 /// A completion callback. It runs on one of the node's threads and must not block.
 pub type Done<T> = Box<dyn FnOnce(Result<T, RequestError>) + Send>;
@@ -46,7 +46,9 @@ pub(crate) enum Event {
     /// This member's process is gone.
     Down { id: u64 },
     /// Requests the applied state.
-    Export { done: Done<(Snapshot, StateExport)> },
+    Export {
+        done: Done<(Snapshot, PendingExport)>,
+    },
     /// The transport lost something to this member.
     Unreachable { id: u64 },
     /// The outcome of a snapshot that was sent to this member.
@@ -88,5 +90,5 @@ pub(crate) enum ApplyJob {
     /// A `MsgSnap` that lacks its content.
     Export(Message),
     /// An export requested through [`Node::export`](crate::Node::export).
-    ExportTo(Done<(Snapshot, StateExport)>),
+    ExportTo(Done<(Snapshot, PendingExport)>),
 }

@@ -62,8 +62,8 @@ pub use replica::{
 };
 pub use request_id::RequestIds;
 pub use state_machine::{
-    CommitLimit, DiskState, Fatal, Mitigation, NoPeers, Observer, PendingSnapshot, Reconfigure,
-    SnapshotPostponed, SnapshotWrite, StateExport, StateMachine, Transport, WalWrite,
+    CommitLimit, DiskState, Fatal, Mitigation, NoPeers, Observer, PendingExport, PendingSnapshot,
+    Reconfigure, SnapshotPostponed, SnapshotWrite, StateExport, StateMachine, Transport, WalWrite,
 };
 pub use status::{DEFAULT_LEADER_PRIORITY, Published, Status};
 pub use stepper::{Role, Stepper};

@@ -21,7 +21,7 @@ use crate::mailbox::{Announce, Mailbox, Refused};
 use crate::panic::catch_panic;
 use crate::progress::ClusterProgress;
 use crate::roles::Roles;
-use crate::state_machine::{Fatal, Observer, StateExport, StateMachine, Transport};
+use crate::state_machine::{Fatal, Observer, PendingExport, StateExport, StateMachine, Transport};
 use crate::status::{Published, Status};
 use crate::turns::{self, Turns};
 
@@ -381,6 +381,19 @@ impl Node {
     pub fn export(
         &self,
         done: Done<(Snapshot, StateExport)>,
+    ) -> std::result::Result<(), RequestError> {
+        self.begin_export(Box::new(|export| {
+            done(export.map(|(snapshot, state)| (snapshot, state.finish())));
+        }))
+    }
+
+    /// Like [`export`](Self::export), but lets the caller finish the export on another thread.
+    ///
+    /// # Errors
+    /// As for `export`.
+    pub fn begin_export(
+        &self,
+        done: Done<(Snapshot, PendingExport)>,
     ) -> std::result::Result<(), RequestError> {
         self.offer_inside(Event::Export { done })
     }

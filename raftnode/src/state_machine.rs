@@ -69,6 +69,13 @@ pub trait StateMachine: Send + 'static {
     /// later entries must not change it.
     fn export(&mut self) -> Result<StateExport, Fatal>;
 
+    /// Like [`export`](Self::export), for a state machine that needs long to find the export's length. The node calls only
+    /// this method, so a wrapper should forward it.
+    fn begin_export(&mut self) -> Result<PendingExport, Fatal> {
+        let StateExport { data, len, reader } = self.export()?;
+        Ok(PendingExport::new(data, move || (len, reader)))
+    }
+
     /// Replaces the state with a received snapshot, whose `.snap` file and WAL record are already durable.
     /// `database` is a durable file with the contents of the sender's [`export`](Self::export).
     ///
@@ -107,6 +114,34 @@ impl std::fmt::Debug for StateExport {
             .field("data_len", &self.data.len())
             .field("len", &self.len)
             .finish_non_exhaustive()
+    }
+}
+
+type Opened = (u64, Box<dyn std::io::Read + Send>);
+
+/// A [`StateExport`] whose length is not known yet.
+pub struct PendingExport {
+    pub(crate) data: Bytes,
+    open: Box<dyn FnOnce() -> Opened + Send>,
+}
+
+impl PendingExport {
+    /// `open` returns the export's length and reader, and may block. The reader reports any error.
+    pub fn new(data: Bytes, open: impl FnOnce() -> Opened + Send + 'static) -> Self {
+        let open = Box::new(open);
+        Self { data, open }
+    }
+
+    /// Blocks until the length is known, which may take as long as reading the whole state.
+    pub fn finish(self) -> StateExport {
+        let (data, (len, reader)) = (self.data, (self.open)());
+        StateExport { data, len, reader }
+    }
+}
+
+impl std::fmt::Debug for PendingExport {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("PendingExport").finish_non_exhaustive()
     }
 }
 
@@ -157,6 +192,11 @@ pub trait Transport: Send + Sync + 'static {
     /// Report the outcome with [`Node::report_snapshot`](crate::Node::report_snapshot). Until then, replication to
     /// the receiver is paused and the log is retained.
     fn send_snapshot(&self, message: Message, state: StateExport);
+
+    /// Like [`send_snapshot`](Self::send_snapshot). The default finishes the export on the apply thread.
+    fn send_pending_snapshot(&self, message: Message, state: PendingExport) {
+        self.send_snapshot(message, state.finish());
+    }
 
     /// Whether there is a working connection to member `id`. A member that reaches no quorum ranks last as a leader.
     fn is_connected(&self, _id: u64) -> bool {

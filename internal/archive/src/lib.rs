@@ -51,7 +51,7 @@ pub use repository::Repository;
 pub use store::directory::Directory;
 pub use store::{Content, Store, check_url};
 pub use write::archiver::{Archiver, Task};
-pub use write::context::{Local, Source};
+pub use write::context::{Local, PendingDatabase, Source};
 pub use write::health::Health;
 pub use write::recorder::Recorder;
 pub use write::threads::ArchiveThreads;

@@ -57,16 +57,19 @@ impl Driver {
     }
 
     pub(super) fn snapshot_sent(&mut self, id: u64, ok: bool) {
-        if !self.outgoing.end(id, self.ticks) {
-            return;
-        }
-        let status = if ok {
+        if !ok {
+            self.outgoing.failed(id, self.ticks);
+            self.report_failed_snapshots();
+        } else if self.outgoing.delivered(id, self.ticks) {
             self.retention.snapshot_delivered(id, self.ticks);
-            SnapshotStatus::Finish
-        } else {
-            SnapshotStatus::Failure
-        };
-        self.raw.report_snapshot(id, status);
+            self.raw.report_snapshot(id, SnapshotStatus::Finish);
+        }
+    }
+
+    pub(super) fn report_failed_snapshots(&mut self) {
+        for id in self.outgoing.due_failures(self.ticks) {
+            self.raw.report_snapshot(id, SnapshotStatus::Failure);
+        }
     }
 
     /// Stops serving the entries that the state machine withholds.

@@ -24,7 +24,7 @@ use super::snapshot::{Check, Outcome, SnapshotSender};
 use super::status::PeerStatus;
 use super::stream::{Sent, StreamKind, StreamReader, StreamWriter};
 use super::url::{PeerUrl, UrlPicker};
-use crate::state_machine::{StateExport, Transport};
+use crate::state_machine::{PendingExport, StateExport, Transport};
 
 /// Members of which only an address is known. Anybody who knows the cluster's id can have one added, and
 /// each has a few tasks.
@@ -455,7 +455,11 @@ impl Transport for Peers {
         }
     }
 
-    fn send_snapshot(&self, message: Message, state: StateExport) {
+    fn send_snapshot(&self, message: Message, StateExport { data, len, reader }: StateExport) {
+        self.send_pending_snapshot(message, PendingExport::new(data, move || (len, reader)));
+    }
+
+    fn send_pending_snapshot(&self, message: Message, state: PendingExport) {
         let inner = &self.inner;
         let mut members = inner.members.write();
         let Some(peer) = members.peers.get_mut(&message.to) else {

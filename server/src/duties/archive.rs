@@ -5,11 +5,12 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
-use varve_archive::{Checkpoint, Clock, Recorder, Source};
+use varve_archive::{Checkpoint, Clock, PendingDatabase, Recorder, Source};
 use varve_mvcc::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{
-    CommitLimit, Fatal, Node, PendingSnapshot, Published, Reconfigure, StateExport, StateMachine,
+    CommitLimit, Fatal, Node, PendingExport, PendingSnapshot, Published, Reconfigure, StateExport,
+    StateMachine,
 };
 use varve_state::apply::Image;
 use varve_state::apply::v2_store::V2View;
@@ -94,14 +95,19 @@ impl Source for MemberSource {
     }
 
     fn database(&self) -> io::Result<(u64, Box<dyn Read>)> {
+        self.begin_database()?()
+    }
+
+    fn begin_database(&self) -> io::Result<PendingDatabase> {
         let image = self.tap.store.export().map_err(io::Error::other)?.image;
-        let len = image.len();
         let held = self.readers.hold("archive", Mutex::new(Image(image)));
-        // With `take`, a revocation after the last byte does not fail the upload.
-        Ok((
-            len,
-            Box::new(Base(held.map_err(io::Error::other)?).take(len)),
-        ))
+        let held = held.map_err(io::Error::other)?;
+        Ok(Box::new(|| {
+            let len = held.with(|image| image.lock().0.len());
+            let len = len.map_err(io::Error::other)?;
+            // With `take`, a revocation after the last byte does not fail the upload.
+            Ok((len, Box::new(Base(held).take(len))))
+        }))
     }
 
     fn extra_state(&self) -> String {
@@ -182,6 +188,10 @@ impl StateMachine for Recorded {
 
     fn export(&mut self) -> Result<StateExport, Fatal> {
         self.inner.export()
+    }
+
+    fn begin_export(&mut self) -> Result<PendingExport, Fatal> {
+        self.inner.begin_export()
     }
 
     fn restore(&mut self, snapshot: &Snapshot, database: &Path) -> Result<(), Fatal> {

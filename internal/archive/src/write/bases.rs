@@ -89,11 +89,12 @@ fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
     let source = &context.source;
     let Some((position, time, (database, extra))) = context
         .recorder
-        .paused(|| (source.database(), source.extra_state()))
+        .paused(|| (source.begin_database(), source.extra_state()))
     else {
         return Ok(None);
     };
     let (size, mut database) = database
+        .and_then(|finish| finish())
         .map_err(|error| ArchiveError::Other(format!("failed to export the database: {error}")))?;
     context.health.has_base.store(true, Ordering::Relaxed);
     let state = manifest::encode(&BaseState {

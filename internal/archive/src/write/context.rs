@@ -17,6 +17,9 @@ use crate::format::manifest::{Checkpoint, Manifest, Policy, Writer};
 use crate::format::name::Name;
 use crate::repository::{Object, Repository};
 
+/// Returns the size and contents of a database snapshot. Finding the size may take as long as reading it.
+pub type PendingDatabase = Box<dyn FnOnce() -> io::Result<(u64, Box<dyn Read>)>>;
+
 /// The member that is being archived.
 pub trait Source: fmt::Debug + Send + Sync {
     /// Starts a ReadIndex request. Calls `done` with the index if a quorum confirms it, and drops `done` otherwise.
@@ -27,6 +30,12 @@ pub trait Source: fmt::Debug + Send + Sync {
 
     /// Returns the size and contents of a stable database snapshot. No entry is applied during the call.
     fn database(&self) -> io::Result<(u64, Box<dyn Read>)>;
+
+    /// Like [`database`](Self::database), but returns a function that finishes the work while entries are applied again.
+    fn begin_database(&self) -> io::Result<PendingDatabase> {
+        let database = self.database()?;
+        Ok(Box::new(|| Ok(database)))
+    }
 
     /// Returns the replicated state outside the database. No entry is applied during the call.
     fn extra_state(&self) -> String;

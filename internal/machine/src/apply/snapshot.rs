@@ -13,7 +13,7 @@ use bytes::Bytes;
 use varve_backend::Export;
 use varve_mvcc::{StoreExport, schema};
 use varve_proto::raftpb::{ConfChangeSingle, ConfChangeType, ConfState, Snapshot};
-use varve_raftnode::{Fatal, StateExport};
+use varve_raftnode::{Fatal, PendingExport};
 use varve_v2store::Store as V2Store;
 
 use super::compat;
@@ -54,7 +54,7 @@ impl Applier {
     }
 
     /// The state at the last applied entry.
-    pub(super) fn export_state(&mut self) -> Result<StateExport, Fatal> {
+    pub(super) fn export_state(&mut self) -> Result<PendingExport, Fatal> {
         let data = self.v2_json()?;
         let export = if self.parts.seeded.sends_before_commit() {
             StoreExport {
@@ -74,16 +74,15 @@ impl Applier {
             )
             .into());
         }
-        tracing::info!(
-            index,
-            bytes = export.image.len(),
-            "exporting a database snapshot for a lagging member"
-        );
-        Ok(StateExport {
-            data,
-            len: export.image.len(),
-            reader: Box::new(Image(export.image)),
-        })
+        Ok(PendingExport::new(data, move || {
+            let bytes = export.image.len();
+            tracing::info!(
+                index,
+                bytes,
+                "exporting a database snapshot for a lagging member"
+            );
+            (bytes, Box::new(Image(export.image)))
+        }))
     }
 
     /// Takes over a received database.

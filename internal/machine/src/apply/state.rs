@@ -9,7 +9,8 @@ use varve_mvcc::{Store, WriteTxn};
 use varve_proto::raftpb::{ConfChangeSingle, Entry, EntryType, Snapshot};
 use varve_raftnode::membership::MembershipChange;
 use varve_raftnode::{
-    CommitLimit, Fatal, PendingSnapshot, Reconfigure, SnapshotPostponed, StateExport, StateMachine,
+    CommitLimit, Fatal, PendingExport, PendingSnapshot, Reconfigure, SnapshotPostponed,
+    StateExport, StateMachine,
 };
 
 use super::alarm::Alarms;
@@ -329,6 +330,10 @@ impl StateMachine for Applier {
     }
 
     fn export(&mut self) -> Result<StateExport, Fatal> {
+        Ok(self.export_state()?.finish())
+    }
+
+    fn begin_export(&mut self) -> Result<PendingExport, Fatal> {
         self.export_state()
     }
 

@@ -25,7 +25,7 @@ use crate::peer::headers::Identity;
 use crate::peer::link::Link;
 use crate::peer::metrics::count;
 use crate::peer::pipeline::check_answer;
-use crate::state_machine::StateExport;
+use crate::state_machine::{PendingExport, StateExport};
 
 const CONTENT_TYPE: &str = "application/octet-stream";
 /// Bytes read at once, and pieces read ahead.
@@ -41,7 +41,7 @@ pub(crate) struct SnapshotSender {
     pub(crate) client: PeerClient,
     pub(crate) identity: Arc<Identity>,
     pub(crate) message: Message,
-    pub(crate) state: StateExport,
+    pub(crate) state: PendingExport,
     pub(crate) outcome: Outcome,
 }
 
@@ -82,6 +82,10 @@ impl SnapshotSender {
             state,
             mut outcome,
         } = self;
+        // This must precede the connection, which the receiver closes after five seconds of silence.
+        let Ok(state) = tokio::task::spawn_blocking(|| state.finish()).await else {
+            return;
+        };
         let link = Arc::clone(&outcome.link);
         let index = message.snapshot.as_ref().map_or(0, |s| s.metadata.index);
         let mut envelope = Output::default();

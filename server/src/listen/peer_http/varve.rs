@@ -12,8 +12,8 @@ use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Snapshot;
-use varve_raftnode::StateExport;
 use varve_raftnode::membership::to_json;
+use varve_raftnode::{PendingExport, StateExport};
 use varve_rpc::HttpBody;
 use varve_state::apply::conf_change::has_listed;
 
@@ -183,8 +183,10 @@ impl PeerHttp {
         }
         let (done, exported) = oneshot::channel();
         let done = Box::new(move |export| drop(done.send(export)));
-        self.core.node().export(done).map_err(unavailable)?;
+        self.core.node().begin_export(done).map_err(unavailable)?;
         let (snapshot, state) = exported.await.map_err(unavailable)?.map_err(unavailable)?;
+        let state = spawn_blocking(|| PendingExport::finish(state)).await;
+        let state = state.map_err(unavailable)?;
         tracing::info!(member_id = %format_args!("{id:x}"), index = snapshot.metadata.index, bytes = state.len, "sending the database to a member that is repairing its own");
         Ok(export_response(&snapshot, state))
     }
