@@ -152,6 +152,12 @@ impl LsmEngine {
         Ok(())
     }
 
+    /// From now on, compresses each log after it is sealed, if its records average over 1 KiB and shrink by a third.
+    /// Otherwise, data is compressed only when it is rewritten. This does not change the format version.
+    pub fn compress_under_load(&self) {
+        self.store.compresses_logs.store(true, Ordering::Relaxed);
+    }
+
     /// Saves the same state as [`prepare_reopening`](Engine::prepare_reopening), and rejects
     /// further commits.
     pub fn close(&self) -> Result<()> {
@@ -357,6 +363,10 @@ impl Engine for LsmEngine {
         self.with_keeper(|keeper| keeper.replace_manifest(store))?;
         let hint = store.dir.join(HINT);
         remove_hint(&*store.fs, &hint).map_err(|e| varve_backend::Error::io("remove", hint, e))
+    }
+
+    fn compress(&self) -> Result<u64> {
+        self.with_keeper(|keeper| keeper.compress_all(&self.store))
     }
 
     fn checkpoint(&self, to: &Path) -> Result<Checkpoint> {

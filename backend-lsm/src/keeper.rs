@@ -33,6 +33,7 @@ use crate::version::Buckets;
 
 mod background;
 mod checkpoint;
+mod compress;
 mod dying;
 mod idle;
 mod pace;
@@ -46,6 +47,7 @@ mod train;
 
 pub(crate) use background::Background;
 
+use compress::Occasion;
 use dying::DyingFiles;
 use pick::Picked;
 use replace::{Replacement, as_content, move_out};
@@ -75,6 +77,8 @@ pub(crate) struct Keeper {
     trainer: Trainer,
     /// See [`State::untested_from`].
     untested_from: u32,
+    /// The same for [`Keeper::compress_all`], which accepts smaller savings.
+    unrequested_from: u32,
 }
 
 /// Which work a step may postpone.
@@ -123,6 +127,7 @@ impl Keeper {
             dying: DyingFiles::default(),
             trainer: Trainer::default(),
             untested_from: state.untested_from,
+            unrequested_from: 0,
         }
     }
 
@@ -163,7 +168,11 @@ impl Keeper {
             if schedule.may_rewrite && pick::log_is_wasteful(store) {
                 return self.record_newest(store).map(|()| true);
             }
-            return Ok(schedule.may_rewrite && schedule.is_idle && self.work_while_idle(store)?);
+            return match (schedule.may_rewrite, schedule.is_idle) {
+                (false, _) => Ok(false),
+                (true, false) => self.compress_next_log(store, Occasion::Busy),
+                (true, true) => self.work_while_idle(store),
+            };
         };
         self.job = Some(match self.rewrite(store, old) {
             Err(error) if is_disk_full(&error) => self.rewrite_cheapest(store)?.ok_or(error)?,

@@ -30,6 +30,8 @@ pub(crate) struct Store {
     pub(crate) options: LsmOptions,
     /// Whether rewrites may use format 2.
     pub(crate) writes_dictionaries: bool,
+    /// Whether sealed logs with large records are compressed under load.
+    pub(crate) compresses_logs: AtomicBool,
     pub(crate) cache: Arc<Caches>,
     /// Also holds the lock that keeps other processes out.
     pub(crate) reserve: Reserve,

@@ -76,7 +76,7 @@ pub(crate) struct Added<'a> {
 /// A block of pairs.
 #[derive(Clone, Debug)]
 pub(crate) struct Block<'a> {
-    body: Buf<'a>,
+    pub(crate) body: Buf<'a>,
     count: u32,
     /// Number of its first pair.
     pub(crate) ordinal: u32,

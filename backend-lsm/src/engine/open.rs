@@ -145,6 +145,7 @@ pub(crate) fn open(
         options: options.clone(),
         writes_dictionaries: options.compression > 0
             && (wants_dictionaries || state.has_dictionaries()),
+        compresses_logs: AtomicBool::new(false),
         cache: opening.cache,
         reserve,
         newest: RwLock::new(Arc::new(Version::new(replayed.buckets))),

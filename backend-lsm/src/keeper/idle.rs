@@ -1,16 +1,12 @@
-//! Work that waits until commits pause or the store closes: shortening the next recovery, and compressing sealed logs.
-use std::collections::BTreeSet;
+//! Work that waits until commits pause or the store closes, mainly to shorten the next recovery.
 use std::sync::atomic::Ordering;
 
 use varve_backend::Result;
 
-use super::pick::{Picked, parts_in};
-use super::sorted::Sorter;
-use super::train::{Codec, has_large_records};
-use super::{Job, Keeper};
-use crate::content::run::Run;
+use super::Keeper;
+use super::compress::Occasion;
 use crate::manifest::CleanEnd;
-use crate::reserve::{defer_shortage, is_shortage};
+use crate::reserve::defer_shortage;
 use crate::store::Store;
 
 /// A log that costs more to replay is sealed on closing. Sealing every log would make a file of each short session.
@@ -18,8 +14,6 @@ const MAX_CLEAN_REPLAY_BYTES: u64 = 256 << 10;
 /// The cost of replaying a lookup and a commit, as the bytes that take as long to verify.
 const SEARCH_COST_BYTES: u64 = 4 << 10;
 const COMMIT_COST_BYTES: u64 = 512;
-/// Compressing a log slows its lookups and frees no dead records, so it must save a third.
-const MAX_LOG_PERCENT: usize = 66;
 
 /// The work of replaying the open log, in bytes.
 fn replay_cost(store: &Store) -> u64 {
@@ -37,7 +31,7 @@ fn has_long_log(store: &Store) -> bool {
 
 impl Keeper {
     pub(super) fn has_idle_work(&self, store: &Store) -> bool {
-        has_long_log(store) || self.next_untested_log(store).is_some()
+        has_long_log(store) || self.next_untested_log(store, Occasion::Idle).is_some()
     }
 
     /// Returns whether there was any work.
@@ -45,51 +39,7 @@ impl Keeper {
         if has_long_log(store) {
             return self.record_newest(store).map(|()| true);
         }
-        let Some(number) = self.next_untested_log(store) else {
-            return Ok(false);
-        };
-        let old = parts_in(&store.newest().buckets, &BTreeSet::from([number.into()]));
-        let job = match self.compress(store, old) {
-            Err(error) if error.is_closed() => return Ok(false),
-            // Each further attempt would fill the disk for a moment.
-            Err(error) if is_shortage(&error) => None,
-            // Reads, `check` and `scrub` report it. Optional work must not stop all commits after every open.
-            Err(error) if error.is_corruption() => None,
-            job => job?,
-        };
-        self.untested_from = number + 1;
-        job.map_or(Ok(()), |job| self.install(store, job))?;
-        Ok(true)
-    }
-
-    /// The oldest sealed log that may shrink with a dictionary.
-    fn next_untested_log(&self, store: &Store) -> Option<u32> {
-        if !store.writes_dictionaries || store.writer.lock().failure.is_some() {
-            return None;
-        }
-        let newest = store.newest();
-        let runs = newest.buckets.iter().map(|(_, content)| &content.growing);
-        let slots = runs.flat_map(Run::slots);
-        let numbers = slots
-            .filter(|slot| has_large_records(&[slot]))
-            .map(|slot| slot.part.file.number)
-            .filter(|number| *number >= self.untested_from.into());
-        let is_sealed_log = |number: &u64| self.files.get(number).is_some_and(|file| file.is_log);
-        let number = numbers.filter(is_sealed_log).min()?;
-        u32::try_from(number).ok().filter(|next| *next < u32::MAX)
-    }
-
-    /// `None` if it would save too little. Fails with `Closed` if it makes way for a waiting caller.
-    fn compress(&mut self, store: &Store, old: Picked) -> Result<Option<Job>> {
-        let codec = self.trainer.choose(store, &old, MAX_LOG_PERCENT)?;
-        if !matches!(codec, Codec::Values(_)) {
-            return Ok(None);
-        }
-        let job = Self::write_job(store, old, Sorter::new(store, codec).interruptible())?;
-        Ok(Some(Job {
-            is_merge: true,
-            ..job
-        }))
+        self.compress_next_log(store, Occasion::Idle)
     }
 
     /// Seals a long log, and records how far the newest one is complete. Writes nothing if the manifest has that already.

@@ -52,7 +52,7 @@ impl Keeper {
         self.record_newest(store)
     }
 
-    fn finish_job(&mut self, store: &Store) -> Result<()> {
+    pub(super) fn finish_job(&mut self, store: &Store) -> Result<()> {
         self.job
             .take()
             .map_or(Ok(()), |job| self.install(store, job))

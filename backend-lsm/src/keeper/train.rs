@@ -2,6 +2,7 @@
 use varve_backend::Result;
 
 use super::pick::Picked;
+use crate::content::part::Block;
 use crate::content::run::{Run, Slot};
 use crate::format::packed::Packer;
 use crate::format::pairs::OVERHEAD;
@@ -61,6 +62,51 @@ pub(super) fn has_large_records(slots: &[&Slot]) -> bool {
     entries > 0 && bytes / entries >= MIN_RECORD_BYTES
 }
 
+pub(super) fn live_slots(old: &Picked) -> Vec<&Slot> {
+    let slots = old.iter().flat_map(|(_, runs)| runs).flat_map(Run::slots);
+    slots.filter(|slot| slot.live_entries() > 0).collect()
+}
+
+/// Whether a sample of the stored blocks shrinks to `max_percent`.
+pub(super) fn shrinks_in_blocks(
+    old: &Picked,
+    packer: &mut Packer,
+    max_percent: usize,
+) -> Result<bool> {
+    let (mut before, mut after) = (0, 0);
+    sample_cells(&live_slots(old), |_, blocks| {
+        for block in blocks {
+            before += block.body.len();
+            after += packer
+                .pack(&block.body)
+                .map_or(block.body.len(), |packed| packed.len());
+        }
+        Ok(())
+    })?;
+    Ok(after * 100 < before * max_percent)
+}
+
+/// Calls `visit` with the blocks of cells at even distances.
+fn sample_cells(
+    slots: &[&Slot],
+    mut visit: impl FnMut(&Slot, &[Block<'_>]) -> Result<()>,
+) -> Result<()> {
+    let total: u64 = slots.iter().map(|slot| slot.live_bytes()).sum();
+    let mut blocks = Vec::new();
+    for slot in slots {
+        let cells = slot.part.cell_count()?;
+        let share = slot
+            .live_bytes()
+            .div_ceil(total.div_ceil(SAMPLE_CELLS).max(1));
+        let step = cells.div_ceil(usize::try_from(share).unwrap_or(1).max(1));
+        for cell in (0..cells).step_by(step.max(1)) {
+            slot.part.blocks(cell, &mut blocks)?;
+            visit(slot, &blocks)?;
+        }
+    }
+    Ok(())
+}
+
 impl Trainer {
     /// The codec for rewriting `old`. A dictionary is used only if it shrinks the records to `max_percent`.
     pub(super) fn choose(
@@ -70,8 +116,7 @@ impl Trainer {
         max_percent: usize,
     ) -> Result<Codec> {
         let level = store.options.compression;
-        let slots = old.iter().flat_map(|(_, runs)| runs).flat_map(Run::slots);
-        let slots: Vec<&Slot> = slots.filter(|slot| slot.live_entries() > 0).collect();
+        let slots = live_slots(old);
         let bytes: u64 = slots.iter().map(|slot| slot.live_bytes()).sum();
         // Each file stores it twice.
         let capacity = (bytes / 64).min(store.file_target() / 16);
@@ -128,30 +173,21 @@ impl Trainer {
 }
 
 impl Sample {
-    /// Reads cells at even distances.
     fn of(slots: &[&Slot]) -> Result<Self> {
-        let (mut sample, mut blocks, mut buffer) = (Self::default(), Vec::new(), Vec::new());
-        let total: u64 = slots.iter().map(|slot| slot.live_bytes()).sum();
-        for slot in slots {
-            let (part, cells) = (&slot.part, slot.part.cell_count()?);
-            let share = slot
-                .live_bytes()
-                .div_ceil(total.div_ceil(SAMPLE_CELLS).max(1));
-            let step = cells.div_ceil(usize::try_from(share).unwrap_or(1).max(1));
-            for cell in (0..cells).step_by(step.max(1)) {
-                part.blocks(cell, &mut blocks)?;
-                let end = sample.bytes.len() + CELL_SAMPLE_BYTES;
-                for block in &blocks {
-                    let pairs = block.pairs().ok_or_else(|| part.malformed(block))?;
-                    for at in (0..pairs.len()).filter(|at| !slot.dead.has(block.number(*at))) {
-                        let pair = pairs.get(at).ok_or_else(|| part.malformed(block))?;
-                        if sample.bytes.len() < end {
-                            sample.push(pair.key, part.value(block, &pair, &mut buffer)?);
-                        }
+        let (mut sample, mut buffer) = (Self::default(), Vec::new());
+        sample_cells(slots, |slot, blocks| {
+            let (part, end) = (&slot.part, sample.bytes.len() + CELL_SAMPLE_BYTES);
+            for block in blocks {
+                let pairs = block.pairs().ok_or_else(|| part.malformed(block))?;
+                for at in (0..pairs.len()).filter(|at| !slot.dead.has(block.number(*at))) {
+                    let pair = pairs.get(at).ok_or_else(|| part.malformed(block))?;
+                    if sample.bytes.len() < end {
+                        sample.push(pair.key, part.value(block, &pair, &mut buffer)?);
                     }
                 }
             }
-        }
+            Ok(())
+        })?;
         Ok(sample)
     }
 

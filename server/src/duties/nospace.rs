@@ -174,8 +174,8 @@ impl Task<'_> {
         reserve_active
     }
 
-    /// Shrinks a B+tree file, whose free and thin pages count against the quota. The engine does this during commits, but there
-    /// are none while writes are rejected. Returns false if a compaction has to finish first.
+    /// Compresses an LSM store, or shrinks a B+tree file, whose free and thin pages count against the quota. The engines do
+    /// this during commits, but there are none while writes are rejected. Returns false if a compaction has to finish first.
     async fn reclaim(&mut self) -> Result<bool, Status> {
         let store = self.core.store().clone();
         let compacted = store.compact_revision();
@@ -187,9 +187,11 @@ impl Task<'_> {
         } else {
             Duration::ZERO
         };
-        if self.core.config().engine.unwrap_or_default() != EngineKind::Btree
-            || !self.last.reclaim.restart_after(interval)
-        {
+        if !self.last.reclaim.restart_after(interval) {
+            return Ok(true);
+        }
+        if self.core.config().engine.unwrap_or_default() != EngineKind::Btree {
+            self.core.compress_database().await;
             return Ok(true);
         }
         let bytes_before = self.core.quota_used_bytes();

@@ -8,12 +8,13 @@ use std::sync::Arc;
 use varve_state::apply::waiters::Held;
 
 use crate::member::core::Core;
+use crate::member::quota::reserve_bytes;
 
 /// The duty.
 pub(crate) async fn run(core: Arc<Core>) {
     loop {
         let held = core.waiters().exceeded().await;
-        if !core.is_out_of_space() && !core.is_passive_learner() {
+        if !core.is_out_of_space() && !core.is_passive_learner() && !makes_room(&core).await {
             core.log_quota_exceeded();
             if let Err(status) = core.raise_no_space().await {
                 // The next entry beyond the quota tries again.
@@ -22,4 +23,11 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         held.into_iter().for_each(Held::tell);
     }
+}
+
+/// Whether the database is clearly within its quota once it is compressed.
+async fn makes_room(core: &Core) -> bool {
+    let quota = core.config().quota_bytes().unwrap_or(u64::MAX);
+    let used = core.compress_database().await;
+    used.is_some_and(|used| used < quota - reserve_bytes(quota))
 }

@@ -6,6 +6,7 @@
 //!
 //! The database size only includes committed batches, so a burst of writes could jump over the reserve. Near the quota,
 //! writes are counted as they are admitted, and wait for a backend commit when too many bytes are outstanding.
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
@@ -18,6 +19,7 @@ use varve_state::apply::{FlatTxn, Op};
 use super::core::Core;
 pub(crate) use super::quota_state::reserve_bytes;
 use crate::admission::prefix_quota::{Reservation, growth};
+use crate::config::EngineKind;
 use crate::runtime::spawn_blocking;
 
 /// The key through which Kubernetes' API servers coordinate compaction.
@@ -34,6 +36,23 @@ impl Core {
     pub(crate) fn quota_used_bytes(&self) -> u64 {
         let engine = self.config().engine.unwrap_or_default();
         counted_bytes(engine, self.store().backend().sizes())
+    }
+
+    /// On `lsm`, compresses the database, and returns the size of what was committed before. Equal data then counts the
+    /// same on every member, whether it came from clients, the log or a snapshot.
+    pub(crate) async fn compress_database(&self) -> Option<u64> {
+        if self.config().engine != Some(EngineKind::Lsm) {
+            return None;
+        }
+        // The work keeps the lock if its caller is canceled.
+        let compressing = Arc::clone(&self.quota().compressing).lock_owned().await;
+        let engine = self.store().backend().engine();
+        let compressed = spawn_blocking(move || {
+            let _compressing = compressing;
+            engine.compress()
+        });
+        // The next commit reports a failure of the engine.
+        compressed.await.ok()?.ok()
     }
 
     /// Rejects a write of `cost` bytes that would use the reserve, or that would exceed the quota. The latter raises
@@ -164,6 +183,14 @@ impl Core {
     async fn check_hard_limit(&self, quota: u64, cost: u64) -> Result<(), Status> {
         if self.quota_used_bytes().saturating_add(cost) < quota {
             return Ok(());
+        }
+        if !self.is_out_of_space() {
+            match tokio::time::timeout(COMMIT_TIMEOUT, self.compress_database()).await {
+                Ok(Some(used)) if used.saturating_add(cost) < quota => return Ok(()),
+                Ok(_) => {}
+                // It is not known yet whether the database is full.
+                Err(_) => return Err(RpcError::NoSpace.into()),
+            }
         }
         // One request raises the alarm. Requests that are rejected meanwhile do not wait for it.
         let raising = &self.quota().raising;

@@ -1,4 +1,5 @@
 //! What the quota checks remember between requests.
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 /// Uncommitted writes may amount to one part in this many of the free space. The rest allows for page overhead and for
@@ -19,6 +20,8 @@ pub(crate) struct Quota {
     pub(super) uncommitted_bytes: AtomicU64,
     /// Held by the write that waits for a commit. Other writes queue here.
     pub(super) committing: tokio::sync::Mutex<()>,
+    /// Held while the database is being compressed.
+    pub(super) compressing: Arc<tokio::sync::Mutex<()>>,
     /// Cost of the last write that was rejected to protect the reserve.
     pub(super) rejected_bytes: AtomicU64,
 }

@@ -91,8 +91,15 @@ impl Generations {
             store.prepare_reopening();
             return Ok(());
         }
-        let store = self.open_lsm(UNFINISHED)?;
+        // No client competes for this store's disk yet.
+        let options = LsmOptions {
+            rewrite_bytes_per_second: None,
+            ..self.lsm.clone()
+        };
+        let store = self.open_lsm(UNFINISHED, options)?;
         fill(&store)?;
+        // The quota counts compressed bytes, so the copy must be no larger than its source.
+        store.compress()?;
         Ok(store.close()?)
     }
 
@@ -161,13 +168,14 @@ impl Generations {
     fn open_store(&self, name: &str) -> Result<Arc<dyn Engine>, StartError> {
         match &self.custom {
             Some(custom) => custom.open(&self.fs, &self.dir.join(name)),
-            None => Ok(Arc::new(self.open_lsm(name)?)),
+            None => Ok(Arc::new(self.open_lsm(name, self.lsm.clone())?)),
         }
     }
 
-    fn open_lsm(&self, name: &str) -> Result<LsmEngine, StartError> {
-        let (fs, options) = (self.fs.clone(), self.lsm.clone());
-        Ok(LsmEngine::open(fs, self.dir.join(name), options)?)
+    fn open_lsm(&self, name: &str, options: LsmOptions) -> Result<LsmEngine, StartError> {
+        let engine = LsmEngine::open(self.fs.clone(), self.dir.join(name), options)?;
+        engine.compress_under_load();
+        Ok(engine)
     }
 
     /// Number of the store that counts.
