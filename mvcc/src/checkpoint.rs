@@ -6,7 +6,7 @@
 //!    later writes. These are committed before the checkpoint counts, so replaying them corrects both.
 //! 2. A compaction removes the same writes from the index as from the rows, provided that the index knows every
 //!    tombstone. A `Db` therefore adds the tombstones after R to the checkpoint before it deletes them (`journal`). A
-//!    `Store`'s checkpoint is invalid after a compaction beyond R.
+//!    `Store` writes a newer checkpoint before it starts a compaction beyond R (`barrier`).
 //! 3. Rows that a compaction has removed from the tree but not from the engine are part of a `Db`'s checkpoint. A `Store`
 //!    writes none during a compaction.
 //! 4. It is used only for the history that it was derived from (`binding`).
@@ -22,6 +22,7 @@ use crate::core::Core;
 use crate::index::{Extent, Pager};
 use crate::varint;
 
+pub(crate) mod barrier;
 mod binding;
 pub(crate) mod erase;
 pub(crate) mod inspect;
@@ -50,11 +51,13 @@ fn save(core: &Core, current: &mut Option<Current>) -> io::Result<u64> {
     let writer = core.writer.lock();
     let (revision, compacted) = (writer.revision, writer.compacted);
     let finished = core.compactor.finished();
-    let is_compacting = state.role == Role::Store && finished < compacted;
+    let is_compacting = state.role == Role::Store && compactor.has_started();
     if is_compacting || !Arc::ptr_eq(writer.index.pager(), &pager) {
         return Err(io::ErrorKind::Interrupted.into());
     }
-    if state.role != Role::Store {
+    if state.role == Role::Store {
+        state.barrier.lower(revision);
+    } else {
         state.cover_at_most(revision);
     }
     let (index, backlog) = (writer.index.view(), state.backlog());
@@ -177,14 +180,17 @@ fn commit(core: &Core, current: &mut Option<Current>, next: Current) -> io::Resu
             core.backend.force_commit().map_err(io::Error::other)?;
             core.checkpoints.set_covered(journaled);
         }
-        Binding::Rows {
-            trailer: Some(trailer),
-            ..
-        } => {
-            core.backend.begin().set_stamp_trailer(trailer);
+        Binding::Rows { .. } => {
+            core.backend.wait_for_room();
+            let (writer, barrier) = (core.writer.lock(), &core.checkpoints.barrier);
+            if !Arc::ptr_eq(writer.index.pager(), &pager) {
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            barrier.reset(current.as_ref().map(|current| &current.manifest));
+            barrier.set_trailer(&mut core.backend.begin(), writer.compacted);
+            drop(writer);
             core.backend.force_commit().map_err(io::Error::other)?;
         }
-        Binding::Rows { .. } => {}
     }
     drop(previous);
     pager.ledger().keep_records(&pager, records);

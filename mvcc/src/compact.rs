@@ -27,16 +27,16 @@ mod copies;
 pub(crate) mod dead;
 pub(crate) mod pacer;
 
-use crate::checkpoint::journal;
 use crate::checkpoint::state::Backlog;
+use crate::checkpoint::{barrier, journal};
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
-use crate::hash::{CompactionHasher, HashKv};
+use crate::hash::compaction::CompactionHasher;
 use crate::options::CompactionStep;
 use crate::panic::on_panic;
 use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META_FINISHED_COMPACT};
-use compactor::{Phase, RowsPhase, Run};
+use compactor::{Job, Phase, RowsPhase, Run};
 use copies::{Copies, Counter};
 use dead::{DeadRows, SortedRows};
 
@@ -45,6 +45,10 @@ const READS_PER_DELETE: usize = 10;
 
 /// Bytes after which a hashing step ends, so that large values do not delay watchers for long.
 const MAX_HASHED_BYTES: usize = 8 << 20;
+
+/// Scattered rows that are looked up together, and the least that each costs on a cold disk.
+const LOADED_AT_ONCE: usize = 16;
+const PAGE_BYTES: usize = 4096;
 
 /// Keys cleaned under the writer's lock at a time: about a tenth of a millisecond.
 const SLICE: usize = 128;
@@ -78,7 +82,20 @@ pub(crate) fn step(core: &Core) -> Result<Stepped> {
 fn try_step(core: &Core) -> Result<Stepped> {
     let mut running = core.compactor.running.lock();
     if running.is_none() {
-        let Some(job) = core.compactor.queue.lock().jobs.pop_front() else {
+        let mut queue = core.compactor.queue.lock();
+        let is_free = |job: &mut Job| !core.checkpoints.barrier.holds_back(job.at);
+        let (job, next) = (
+            queue.jobs.pop_front_if(is_free),
+            queue.jobs.front().copied(),
+        );
+        drop(queue);
+        let Some(job) = job else {
+            drop(running);
+            if let Some(next) = next
+                && barrier::lift(core, next.at)?
+            {
+                return try_step(core);
+            }
             // A failure can drop a compaction that a caller is waiting for.
             if let Some(failure) = core.backend.failure() {
                 return Err(failure.into());
@@ -120,10 +137,11 @@ fn try_step(core: &Core) -> Result<Stepped> {
                     deleted: 0,
                     is_last: done,
                     copies: Copies::default(),
-                    hashing: run
-                        .job
-                        .is_hashed
-                        .then(|| (Bytes::new(), CompactionHasher::new(run.job.previous))),
+                    hashing: run.job.is_hashed.then(|| {
+                        let bytes = core.backend.sizes().in_use_bytes;
+                        let hasher = core.hashes.hasher(run.job.previous, bytes);
+                        (hasher.first_row(), hasher)
+                    }),
                 });
             }
             (false, worked)
@@ -159,18 +177,10 @@ fn try_step(core: &Core) -> Result<Stepped> {
     let (deleted, hash) = match run.phase {
         Phase::Rows(rows) => (
             run.deleted + rows.deleted,
-            rows.hashing.map(|(_, hasher)| hasher.finish()),
+            (rows.hashing).and_then(|(_, hasher)| core.hashes.finish(hasher, run.job.at)),
         ),
         Phase::Index { .. } => (0, None),
     };
-    if let Some(hash) = hash {
-        core.hashes.store(HashKv {
-            hash,
-            compact_revision: run.job.previous,
-            hash_revision: run.job.at,
-            current_revision: run.job.at,
-        });
-    }
     drop(running);
     let took_ms = core.options.clock.now_ms().saturating_sub(run.started_ms);
     core.report(CompactionStep::Committed {
@@ -248,6 +258,10 @@ impl RowsPhase {
                 }
                 self.dead.peek().is_none()
             }
+            Some((_, hasher)) if self.dead.peek().is_some_and(|row| hasher.skips(row)) => {
+                take_skipped(core, limit, &mut self.dead, &mut keys, hasher, &mut copies)?;
+                false
+            }
             Some(hashing) => hash_some(
                 core,
                 at,
@@ -287,6 +301,45 @@ impl RowsPhase {
 
 fn push_key(keys: &mut KeyRun, row: RowKey) {
     keys.push(row.to_array().as_ref(), &[]);
+}
+
+/// Moves rows that the hasher skips from `dead` to `keys`, until there are `limit`, many were read or `copies` is full.
+///
+/// The engine has to read a row to delete it. Loading them here, several at a time, keeps that wait out of the commits.
+fn take_skipped(
+    core: &Core,
+    limit: usize,
+    dead: &mut SortedRows,
+    keys: &mut KeyRun,
+    hasher: &CompactionHasher,
+    copies: &mut Counter<'_>,
+) -> Result<()> {
+    let (view, mut bytes, mut previous) = (core.backend.view(), 0, 0);
+    while keys.len() < limit && bytes < MAX_HASHED_BYTES && !copies.is_full() {
+        let next = || {
+            dead.peek()
+                .filter(|row| hasher.skips(*row))
+                .and_then(|_| dead.next())
+        };
+        let count = LOADED_AT_ONCE.min(limit - keys.len());
+        let rows: Vec<_> = std::iter::from_fn(next).take(count).collect();
+        if rows.is_empty() {
+            break;
+        }
+        let encoded: Vec<_> = rows.iter().map(|row| row.to_array()).collect();
+        for (row, value) in rows.into_iter().zip(view.get_many(KEY, &encoded)?) {
+            let len = value.map_or(0, |value| value.len());
+            let main = row.revision.main;
+            // The revisions since the last dead row may all have survived.
+            let gap = main.abs_diff(std::mem::replace(&mut previous, main));
+            copies.add_unread(gap.saturating_sub(1), len);
+            copies.add(len, true);
+            push_key(keys, row);
+            // A small row still costs a page.
+            bytes += len.max(PAGE_BYTES);
+        }
+    }
+    Ok(())
 }
 
 /// Hashes rows from `next` on, until `limit` of them die, many were read or `copies` is full. Moves the rows that the scan

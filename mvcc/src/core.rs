@@ -9,7 +9,7 @@ use varve_backend::Backend;
 use crate::checkpoint::state::{Checkpoints, Role};
 use crate::compact::compactor::Compactor;
 use crate::error::Result;
-use crate::hash::CompactionHashes;
+use crate::hash::compaction::CompactionHashes;
 use crate::index::Index;
 use crate::lease::Lessor;
 use crate::options::{Publish, StoreOptions};

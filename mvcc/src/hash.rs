@@ -5,10 +5,7 @@
 //! plain hash covers every bucket. Computed on the caller's thread from a view, the compaction's hash in
 //! the background (docs/formats/mvcc-keys.md, "Hashes").
 
-use std::collections::VecDeque;
-
 use bytes::Bytes;
-use parking_lot::Mutex;
 use varve_backend::{Backend, Direction, KeyRange, Snapshot};
 
 use crate::error::{Error, Result};
@@ -18,8 +15,7 @@ use crate::record::Record;
 use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META};
 
-/// Compaction hashes that are remembered.
-pub(crate) const REMEMBERED: usize = 10;
+pub(crate) mod compaction;
 
 /// Keys of bucket `meta` that may differ between equal members.
 const VOLATILE: [&str; 3] = [
@@ -39,38 +35,6 @@ pub struct HashKv {
     pub hash_revision: i64,
     /// The store's revision at the time of the call.
     pub current_revision: i64,
-}
-
-/// The newest compaction hashes, by ascending revision.
-#[derive(Debug, Default)]
-pub(crate) struct CompactionHashes {
-    newest: Mutex<VecDeque<HashKv>>,
-}
-
-impl CompactionHashes {
-    pub(crate) fn store(&self, hash: HashKv) {
-        let mut newest = self.newest.lock();
-        newest.push_back(hash);
-        if newest.len() > REMEMBERED {
-            newest.pop_front();
-        }
-    }
-
-    pub(crate) fn get(&self, revision: i64) -> Option<HashKv> {
-        let newest = self.newest.lock();
-        newest
-            .iter()
-            .find(|hash| hash.hash_revision == revision)
-            .copied()
-    }
-
-    pub(crate) fn all(&self) -> Vec<HashKv> {
-        self.newest.lock().iter().copied().collect()
-    }
-
-    pub(crate) fn clear(&self) {
-        self.newest.lock().clear();
-    }
 }
 
 fn append_row(hash: u32, key: &[u8], value: &[u8]) -> u32 {
@@ -154,37 +118,6 @@ fn survives(index: &IndexView, row: RowKey, value: &[u8], at: i64) -> Result<boo
     let newest = index.write_at(key, at)?;
     Ok(newest.is_some_and(|entry| entry.row() == row)
         && (!row.tombstone || row.revision.main == at))
-}
-
-/// The hash of what a compaction keeps, fed with every row up to its revision, ascending.
-///
-/// etcd leaves nothing out when nothing is kept. That cannot be: the compaction's own revision was
-/// made by a write, and its last row stays.
-#[derive(Debug)]
-pub(crate) struct CompactionHasher {
-    previous: i64,
-    hash: u32,
-}
-
-impl CompactionHasher {
-    pub(crate) fn new(previous: i64) -> Self {
-        Self {
-            previous,
-            hash: crc32c::crc32c(KEY.as_bytes()),
-        }
-    }
-
-    pub(crate) fn add(&mut self, row: RowKey, key: &[u8], value: &[u8], dies: bool) {
-        let main = row.revision.main;
-        let left_out = (dies && main <= self.previous) || (row.tombstone && main == self.previous);
-        if !left_out {
-            self.hash = append_row(self.hash, key, value);
-        }
-    }
-
-    pub(crate) fn finish(self) -> u32 {
-        self.hash
-    }
 }
 
 /// The hash of every bucket, without the numbers that differ between equal members. Commits first.

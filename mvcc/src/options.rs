@@ -177,7 +177,7 @@ pub enum CompactionStep {
         took: Duration,
         /// Rows that it deleted.
         deleted: usize,
-        /// Its hash, unless hashing is disabled, or the compaction was resumed after a restart or merged with queued ones.
+        /// Its hash, unless hashing is disabled or deferred, or the compaction was resumed after a restart or merged with queued ones.
         hash: Option<u32>,
         /// The database's sizes after the commit.
         sizes: varve_backend::Sizes,

@@ -146,6 +146,12 @@ impl Store {
             .call();
         core.checkpoints.add(backlog);
         core.checkpoints.set_covered(covered);
+        let barrier = &core.checkpoints.barrier;
+        barrier.reset(checkpoint.as_ref().map(|current| &current.manifest));
+        // The trailer may be marked for a checkpoint that this open could not use.
+        if resume.is_some() && checkpoint.is_none() {
+            barrier.lower(finished);
+        }
         keeper::schedule(&core, checkpoint.is_some());
         *core.checkpoints.current.lock() = checkpoint;
         let thread = if manual {
@@ -243,13 +249,36 @@ impl Store {
         revision: i64,
         proceed: &dyn Fn() -> bool,
     ) -> Result<Option<HashKv>> {
-        if let Some(hash) = self.core().hashes.get(revision) {
-            return Ok(Some(HashKv {
-                current_revision: self.revision(),
-                ..hash
-            }));
-        }
-        self.core().read_view().hash_kv_while(revision, proceed)
+        let hashes = &self.core().hashes;
+        // The order matters: the view must be taken after the compaction has finished.
+        let (complete, partial) = (hashes.get(revision), hashes.partial(revision));
+        let view = self.core().read_view();
+        let hash = match (complete, partial) {
+            (Some(hash), _) => Some(hash),
+            (None, Some(partial)) if view.compact_revision() == revision => {
+                let hash = Error::heard(&view.view, partial.complete(&view.view, proceed))?;
+                hash.inspect(|hash| hashes.store(*hash))
+            }
+            _ => return view.hash_kv_while(revision, proceed),
+        };
+        Ok(hash.map(|hash| HashKv {
+            current_revision: self.revision(),
+            ..hash
+        }))
+    }
+
+    /// Makes the compactions of a store of 4 MiB or more read only the rows that they remove, and those since the previous
+    /// compaction.
+    ///
+    /// [`hash_kv`](Self::hash_kv) still returns the newest compaction's hash, and reads the other rows when it is first
+    /// called for it. A hash that was not requested before the next compaction is lost, as after a restart.
+    pub fn defer_compaction_hashes(&self) {
+        self.core().hashes.defer();
+    }
+
+    /// Suspends [`defer_compaction_hashes`](Self::defer_compaction_hashes) for the next ten compactions.
+    pub fn expect_hash_requests(&self) {
+        self.core().hashes.expect_requests();
     }
 
     /// Why the last checkpoint of the key index could not be written, which slows down the next open.
@@ -362,6 +391,10 @@ impl Store {
         })?;
         let done = compactor.restored(fresh.finished, fresh.resume, fresh.dead);
         core.checkpoints.set_covered(fresh.covered);
+        core.checkpoints.barrier.reset(None);
+        if fresh.resume.is_some() {
+            core.checkpoints.barrier.lower(fresh.finished);
+        }
         core.checkpoints.request();
         core.hub.restored(writer.revision);
         drop(writer);
@@ -376,8 +409,8 @@ impl Store {
     /// Exports all ended transactions in bbolt's file format, for example as a snapshot for a
     /// lagging member.
     ///
-    /// It blocks writers for one commit, so that the image and its metadata agree. Reading the
-    /// image blocks neither readers nor writers. Fails if the backend cannot commit or export.
+    /// It blocks writers for one commit, so that the image and its metadata agree. Measuring and reading
+    /// the image blocks neither readers nor writers. Fails if the backend cannot commit or export.
     ///
     /// ```
     /// # use std::sync::Arc;

@@ -319,6 +319,8 @@ impl<'a> WriteTxn<'a> {
             is_deferred: false,
         };
         schema::set_compaction(self.guard(), schema::META_SCHEDULED_COMPACT, revision);
+        let core = self.core;
+        core.checkpoints.barrier.set_trailer(self.guard(), revision);
         #[cfg(feature = "failpoints")]
         fail::fail_point!("compactBeforeCommitScheduledCompact");
         self.writer.compacted = revision;

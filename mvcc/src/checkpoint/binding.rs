@@ -37,11 +37,16 @@ pub(super) fn is_token(stamp: Option<Stamp>) -> bool {
     stamp.is_some_and(|stamp| stamp.as_bytes().starts_with(TOKEN_PREFIX))
 }
 
-fn trailer_of(stamp: Option<Stamp>) -> Option<[u8; 16]> {
+pub(super) fn trailer_of(stamp: Option<Stamp>) -> Option<[u8; 16]> {
     stamp?.split_trailer().1
 }
 
-fn random() -> [u8; 16] {
+/// The trailer of a store that has accepted a compaction at `compacted`, past its checkpoint, and has not started it.
+pub(super) fn mark(trailer: [u8; 16], compacted: i64) -> [u8; 16] {
+    (i128::from_le_bytes(trailer) ^ i128::from(compacted)).to_le_bytes()
+}
+
+pub(super) fn random() -> [u8; 16] {
     let [high, low] = [0, 1].map(|half| u128::from(RandomState::new().hash_one(half)));
     (high << 64 | low).to_le_bytes()
 }
@@ -96,14 +101,14 @@ impl Binding {
         })
     }
 
-    /// Whether a checkpoint of `revision` belongs to the store of `view`, which has `stamp` and has accepted a compaction
-    /// at `compacted`.
+    /// Whether a checkpoint of `revision` belongs to the store of `view`, which has `stamp`, has accepted a compaction
+    /// at `compacted` and has finished one at `finished`.
     pub(super) fn holds(
         &self,
         revision: i64,
         view: &View,
         stamp: Option<Stamp>,
-        compacted: i64,
+        (compacted, finished): (i64, i64),
     ) -> bool {
         match self {
             Self::Token(token) => stamp.is_some_and(|stamp| stamp.split_trailer().0 == *token),
@@ -113,9 +118,14 @@ impl Binding {
                 samples,
             } => {
                 let matches = |(put, expected): &(_, u32)| checksum(view, *put) == Some(*expected);
-                // A later compaction may have removed a tombstone that the checkpoint lacks.
-                compacted <= revision
-                    && trailer_of(stamp) == *trailer
+                let has_trailer = if compacted <= revision {
+                    trailer_of(stamp) == *trailer
+                } else {
+                    // Once it has started, the compaction may remove a tombstone that the checkpoint lacks.
+                    let marked = trailer.map(|trailer| mark(trailer, compacted));
+                    marked.is_some() && trailer_of(stamp) == marked && finished <= revision
+                };
+                has_trailer
                     && newest_row(view, revision).is_some_and(|(_, found)| found == *newest)
                     && samples.iter().all(matches)
             }

@@ -67,6 +67,7 @@ fn is_wanted(core: &Core) -> bool {
         *state.write_error.lock() = None;
         state.take_request();
         state.set_due(state.cost().saturating_add(interval(core, 0)));
+        wake_compaction(core);
         return false;
     }
     true
@@ -94,10 +95,26 @@ fn run(core: &Core) {
         keep_if_due(core);
         let mut worker = core.checkpoints.worker.lock();
         worker.is_running = core.checkpoints.is_due();
-        if !worker.is_running {
+        let is_done = !worker.is_running;
+        drop(worker);
+        wake_compaction(core);
+        if is_done {
             return;
         }
     }
+}
+
+/// A compaction may be waiting at the barrier.
+fn wake_compaction(core: &Core) {
+    if core.compactor.queued() > 0 {
+        core.signal.notify();
+    }
+}
+
+/// Whether a checkpoint is due or in progress.
+pub(super) fn is_pending(core: &Core) -> bool {
+    let worker = core.checkpoints.worker.lock();
+    worker.is_running || core.checkpoints.is_due()
 }
 
 /// Writes a checkpoint on this thread, if one is due.

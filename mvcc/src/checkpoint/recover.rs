@@ -109,7 +109,12 @@ impl Opening<'_> {
         (self.role.is_read_only() || has_token == (self.role != Role::Store))
             && self.compacted >= manifest.compacted
             && self.finished >= manifest.finished
-            && (manifest.binding).holds(manifest.revision, self.view, stamp, self.compacted)
+            && (manifest.binding).holds(
+                manifest.revision,
+                self.view,
+                stamp,
+                (self.compacted, self.finished),
+            )
             && newest_row(self.view, i64::MAX).is_some_and(has_seen)
     }
 

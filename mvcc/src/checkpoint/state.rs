@@ -6,6 +6,7 @@ use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
 
+use super::barrier::Barrier;
 use super::manifest::Manifest;
 use crate::index::{Pager, Pin};
 
@@ -71,6 +72,7 @@ pub(crate) struct Checkpoints {
     pub role: Role,
     /// Held while a checkpoint is written or extended, and taken before all other locks.
     pub(crate) current: Mutex<Option<Current>>,
+    pub(crate) barrier: Barrier,
     /// Why the last attempt failed.
     pub(crate) write_error: Mutex<Option<String>>,
     /// A compaction may delete the tombstones up to this main revision.
@@ -96,6 +98,7 @@ impl Checkpoints {
         Self {
             role,
             current: Mutex::new(None),
+            barrier: Barrier::default(),
             write_error: Mutex::default(),
             covered: AtomicI64::new(i64::MAX),
             rows: AtomicU64::new(0),
@@ -152,7 +155,7 @@ impl Checkpoints {
         self.is_requested.store(false, SeqCst);
     }
 
-    /// A compaction has finished. The next one would invalidate a `Store`'s old checkpoint.
+    /// A compaction has finished. A checkpoint now may save a `Store`'s next one from waiting.
     pub(crate) fn compacted(&self) {
         self.rows.fetch_add(1, SeqCst);
         if self.role == Role::Store {

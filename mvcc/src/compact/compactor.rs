@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 
 use super::copies::Copies;
 use super::dead::{DeadRows, SortedRows};
-use crate::hash::{CompactionHasher, REMEMBERED};
+use crate::hash::compaction::{CompactionHasher, REMEMBERED};
 
 type Waiter = Box<dyn FnOnce(i64) + Send>;
 
@@ -213,6 +213,11 @@ pub(crate) struct Paused<'a> {
 }
 
 impl Paused<'_> {
+    /// Whether a compaction is partly done.
+    pub(crate) fn has_started(&self) -> bool {
+        self.running.is_some()
+    }
+
     /// The rows that have left the index and may still be in the engine, as a checkpoint stores them.
     pub(crate) fn dead_rows(&mut self) -> Vec<Arc<[u8]>> {
         match self.running.as_mut().map(|run| &mut run.phase) {

@@ -65,6 +65,13 @@ impl Counter<'_> {
         }
     }
 
+    /// Counts surviving rows that were not read, and are assumed to have `row_bytes` each.
+    pub(super) fn add_unread(&mut self, rows: u64, row_bytes: usize) {
+        let rows = usize::try_from(rows).unwrap_or(usize::MAX);
+        let bytes = rows.saturating_mul(row_bytes + ELEMENT_LEN);
+        self.copies.surviving = self.copies.surviving.saturating_add(bytes);
+    }
+
     pub(super) fn is_full(&self) -> bool {
         self.limit.is_some_and(|limit| self.copies.bytes >= limit)
     }

@@ -97,6 +97,10 @@ impl Stored {
         let backend = Backend::open(engine, backend)?;
         backend.defer_commits_on_shortage();
         let store = Store::open(backend, options)?;
+        // Only these two checks use every compaction's hash. Any other caller gets the newest on request.
+        if config.corruption.compact_hash.is_none() && !config.serve_as_learner {
+            store.defer_compaction_hashes();
+        }
         varve_state::database::init_auth_revision(&store)?;
         if database.kind == EngineKind::Btree && stored_index > 0 {
             // Checksums that this start computed are stored only by a commit. Without one, a restart would compute them
