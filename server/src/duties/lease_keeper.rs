@@ -30,19 +30,8 @@ impl Core {
     /// [`RpcError::LeaseNotFound`] when it is unknown or has run out.
     pub(crate) async fn renew_lease(&self, id: i64) -> Result<i64, Status> {
         if self.raft_status().is_leader {
-            if !self.ensure_leadership().await {
-                return Err(Status::unknown(NOT_PRIMARY));
-            }
-            let lessor = self.store().lessor();
-            // One that is unknown may be granted by an entry that is not applied yet.
-            if !self.config().is_on(Gate::FastLeaseKeepAlive) || !lessor.lookup(id) {
-                self.wait_applied_to_commit().await?;
-                // The confirmation may have expired during the wait.
-                if !self.ensure_leadership().await {
-                    return Err(Status::unknown(NOT_PRIMARY));
-                }
-            }
-            match self.renew_here(id).await? {
+            let renewed = self.renew_here(id).await?;
+            match renewed.ok_or_else(|| Status::unknown(NOT_PRIMARY))? {
                 Err(StoreError::NotPrimary) => {}
                 Err(StoreError::LeaseNotFound) => return Err(RpcError::LeaseNotFound.into()),
                 outcome => return Ok(outcome?),
@@ -53,15 +42,29 @@ impl Core {
         Ok(response.ttl)
     }
 
-    /// Renews a lease on the leader, for its own client or for a follower's.
-    pub(crate) async fn renew_here(&self, id: i64) -> Result<varve_mvcc::Result<i64>, Status> {
+    /// Renews a lease on the leader, for its own client or for a follower's. `None` if this member's leadership is not
+    /// confirmed.
+    pub(crate) async fn renew_here(
+        &self,
+        id: i64,
+    ) -> Result<Option<varve_mvcc::Result<i64>>, Status> {
+        let lessor = self.store().lessor();
+        if !self.ensure_leadership().await {
+            return Ok(None);
+        }
+        // One that is unknown may be granted by an entry that is not applied yet.
+        if !self.config().is_on(Gate::FastLeaseKeepAlive) || !lessor.lookup(id) {
+            self.wait_applied_to_commit().await?;
+            // The confirmation may have expired during the wait.
+            if !self.ensure_leadership().await {
+                return Ok(None);
+            }
+        }
         let commit = |request| {
             let term = self.raft_status().term;
             self.process_in_term(request, term)
         };
-        self.checkpoints
-            .renew(self.store().lessor(), id, commit)
-            .await
+        self.checkpoints.renew(lessor, id, commit).await.map(Some)
     }
 
     /// What a lease has left.

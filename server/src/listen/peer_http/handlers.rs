@@ -105,6 +105,10 @@ impl PeerHttp {
                 "a learner with --serve-as-learner is excluded from corruption checks",
             );
         }
+        // Only a peer that compares the compactions' hashes asks for one, and it will ask for the next too.
+        if (1..=self.core.store().compact_revision()).contains(&request.revision) {
+            self.core.store().expect_hash_requests();
+        }
         match hash(&self.core, request.revision).await {
             Ok(hash) => {
                 let answer = to_json(&HashAnswer::from(hash));
@@ -142,15 +146,12 @@ impl PeerHttp {
     }
 
     async fn renew(&self, id: i64) -> Response<HttpBody> {
-        if self.core.wait_applied_to_commit().await.is_err() {
-            return text(StatusCode::REQUEST_TIMEOUT, APPLY_LAGS);
-        }
         // The lessor is demoted only after Raft has stepped down, and a renewal in between would be lost.
-        if !self.core.raft_status().is_leader || !self.core.ensure_leadership().await {
+        if !self.core.raft_status().is_leader {
             return text(StatusCode::BAD_REQUEST, NOT_PRIMARY);
         }
         let renewed = match self.core.renew_here(id).await {
-            Ok(renewed) => renewed,
+            Ok(renewed) => renewed.unwrap_or(Err(StoreError::NotPrimary)),
             Err(status) => return text(StatusCode::REQUEST_TIMEOUT, status.message()),
         };
         match renewed {
