@@ -15,6 +15,7 @@ use std::fmt::Debug;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use prost::Message;
 use varve_proto::raftpb::{Entry, HardState};
 use varve_proto::walpb::Snapshot;
 use varve_vfs::DynFs;
@@ -180,6 +181,8 @@ impl Appender {
         let state = state.filter(|state| **state != HardState::default());
         let entries: Vec<&Entry> = entries.into_iter().collect();
         self.check_batch(state, &entries)?;
+        let sizes = entries.iter().map(|entry| entry.encoded_len());
+        let cut_early = self.make_room(sizes.chain(state.map(Message::encoded_len)))?;
         let began = self.offset;
         for entry in entries {
             self.encoder.entry(entry);
@@ -209,7 +212,7 @@ impl Appender {
         Ok(SaveStats {
             written_bytes,
             synced: cut || must_sync,
-            cut,
+            cut: cut || cut_early,
         })
     }
 
@@ -241,6 +244,7 @@ impl Appender {
         if snap.index > 0 && snap.conf_state.is_none() {
             return Err(Error::ConfStateMissing { index: snap.index });
         }
+        self.make_room([snap.encoded_len()])?;
         self.encoder.snapshot(snap);
         self.snapshot_index = self.snapshot_index.max(snap.index);
         self.last_index = self.last_index.max(snap.index);

@@ -97,6 +97,11 @@ impl Pipeline {
         })
     }
 
+    /// Whether the next segment is allocated in advance.
+    pub(crate) fn has_spare(&self) -> bool {
+        self.worker.is_some()
+    }
+
     /// Records an append of `len` bytes to the newest segment.
     pub(crate) fn advance(&mut self, len: u64) {
         if len > SMALL_APPEND {

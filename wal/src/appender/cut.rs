@@ -5,6 +5,7 @@
 //! under a temporary name and is synced; it is renamed; the directory is synced. A crash before the
 //! rename is durable leaves the old segment as the newest, whole; after it, both. There is no moment
 //! in which a segment that is not the newest has an unsynced byte.
+use std::io::ErrorKind;
 use std::sync::Arc;
 
 use varve_proto::raftpb::HardState;
@@ -16,8 +17,35 @@ use crate::pipeline::Prepared;
 
 /// Every segment begins with the checksum so far and the metadata.
 const HEAD_RECORDS: u64 = 2;
+/// The most that a record adds to its message: length, type, CRC, field headers and padding.
+const MAX_FRAMING_BYTES: u64 = 48;
 
 impl Appender {
+    /// Prepares for records with messages of these sizes, and returns whether it began a new segment.
+    ///
+    /// As in etcd, the last batch of a segment extends beyond its preallocated space. On a full disk, it goes to the
+    /// spare segment instead.
+    pub(super) fn make_room(&mut self, sizes: impl IntoIterator<Item = usize>) -> Result<bool> {
+        let frames = sizes
+            .into_iter()
+            .map(|size| size as u64 + MAX_FRAMING_BYTES);
+        let end = self.offset + frames.sum::<u64>();
+        if end <= self.options.segment_size_bytes.max(self.offset) || !self.pipeline.has_spare() {
+            return Ok(false);
+        }
+        // Any other error is left to the write.
+        let is_full = self.tail().file.allocate(end).is_err_and(|error| {
+            matches!(
+                error.kind(),
+                ErrorKind::StorageFull | ErrorKind::QuotaExceeded
+            )
+        });
+        if is_full {
+            self.cut()?;
+        }
+        Ok(is_full)
+    }
+
     /// Closes the newest segment and begins another.
     pub(super) fn cut(&mut self) -> Result<()> {
         let done = self.end_segment().and_then(|()| self.begin_segment());
