@@ -1,8 +1,7 @@
 //! Finds out whether pages of a map are in the page cache, with few system calls.
 //!
-//! `mincore` costs about as much as a whole cached lookup, so each result is reused until the end of the second. A page
-//! that is evicted within that second causes one unexpected fault. After a miss, eviction may be in progress, and no
-//! result is reused for a while.
+//! `mincore` costs about as much as a whole cached lookup, so each result is reused for a while. A page that is evicted
+//! meanwhile causes one unexpected fault. After a miss, eviction may be in progress, so results expire much sooner.
 use std::ops::Range;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering::Relaxed};
@@ -13,10 +12,15 @@ use rustix::time::{ClockId, clock_gettime};
 /// The pages that one call checks.
 const CHUNK_PAGES: usize = 32;
 
-/// The first second in which results may be reused. All maps compete for the same memory, so they share it.
-static REUSE_FROM: AtomicU32 = AtomicU32::new(0);
+/// How long a result is reused, and how long within `PRESSURE_MS` of a miss.
+const REUSE_MS: u32 = 1000;
+const REUSE_AFTER_MISS_MS: u32 = 50;
+const PRESSURE_MS: u32 = 2000;
 
-/// For each chunk, the second of its last check in the upper half, and one bit per cached page in the lower half.
+/// The time of the last miss. All maps compete for the same memory, so they share it.
+static LAST_MISS_MS: AtomicU32 = AtomicU32::new(0);
+
+/// For each chunk, the time of its last check in the upper half, and one bit per cached page in the lower half.
 #[derive(Debug, Default)]
 pub(super) struct Residency(OnceLock<Box<[AtomicU64]>>);
 
@@ -29,26 +33,41 @@ impl Residency {
             // SAFETY: zero is a valid `AtomicU64`. The unused part of a large map then takes no memory.
             unsafe { zeroed.assume_init() }
         });
-        let now = u32::try_from(clock_gettime(ClockId::MonotonicCoarse).tv_sec).unwrap_or(0);
-        let may_reuse = now >= REUSE_FROM.load(Relaxed);
+        let now = now_ms();
+        // Another thread may have stored a slightly later time.
+        let age = |then: u32| now.wrapping_sub(then).min(then.wrapping_sub(now));
+        let max_age = if age(LAST_MISS_MS.load(Relaxed)) < PRESSURE_MS {
+            REUSE_AFTER_MISS_MS
+        } else {
+            REUSE_MS
+        };
         let (mut page, end) = (range.start >> shift, range.end.div_ceil(1 << shift));
         while page < end {
             let (chunk, first) = (&chunks[page / CHUNK_PAGES], page - page % CHUNK_PAGES);
             let count = end.min(first + CHUNK_PAGES) - page;
             let wanted = ((1_u64 << count) - 1) << (page - first);
             let mut known = chunk.load(Relaxed);
-            if !may_reuse || known >> 32 != u64::from(now) || known & wanted != wanted {
+            if age((known >> 32) as u32) >= max_age || known & wanted != wanted {
                 known = u64::from(now) << 32 | cached_pages(map, first << shift, shift);
                 chunk.store(known, Relaxed);
             }
             if let missing @ 1.. = wanted & !known {
-                REUSE_FROM.store(now.saturating_add(2), Relaxed);
+                LAST_MISS_MS.store(now, Relaxed);
                 return Some((first + missing.trailing_zeros() as usize) << shift);
             }
             page += count;
         }
         None
     }
+}
+
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "only short differences matter"
+)]
+fn now_ms() -> u32 {
+    let now = clock_gettime(ClockId::MonotonicCoarse);
+    (now.tv_sec * 1000 + now.tv_nsec / 1_000_000).cast_unsigned() as u32
 }
 
 /// One bit for each cached page of the chunk at `offset`.
