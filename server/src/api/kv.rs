@@ -253,7 +253,7 @@ async fn load_rows(
     demand: Demand,
     txn: &FlatTxn,
 ) -> Result<(), Status> {
-    let ranges = prefetch::of_txn(txn);
+    let ranges = prefetch::of_txn(work.core.store(), txn);
     if ranges.is_empty() || work.core.access(who).txn(txn).is_err() {
         return Ok(());
     }

@@ -3,31 +3,29 @@
 //! The member that proposes a request loads them first, which delays only that request. The others skip the reads that
 //! only a response needs, and load the first row of each entry in a group at once.
 use varve_mvcc::{RangeOptions, Store};
-use varve_proto::etcdserverpb::Compare;
-use varve_proto::etcdserverpb::compare::TargetUnion;
 
 use super::entry::Request;
 pub use super::txn::rows::of_put;
-use super::txn::rows::{of_compare, of_op};
-use super::txn::{FlatTxn, Op, chosen};
+use super::txn::rows::{is_slow_compare, of_compare, of_op};
+use super::txn::{FlatTxn, chosen};
 
 /// The rows that a transaction may read.
 ///
-/// This leaves out the get that follows a failed comparison of a modification revision. Each of Kubernetes' updates has
-/// one, and it runs only after a conflicting write, which is usually still cached.
-pub fn of_txn(txn: &FlatTxn) -> Vec<RangeOptions> {
-    let mut ranges = Vec::new();
-    for level in txn.levels() {
-        let is_guarded_update = matches!(
-            (&level.compare[..], &level.failure[..]),
-            ([Compare { key, target_union: Some(TargetUnion::ModRevision(1..)), .. }], [Op::Range(get)])
-                if get.key == key && get.range_end.is_empty()
-        );
-        let failure = level.failure.iter().filter(|_| !is_guarded_update);
-        ranges.extend(level.compare.iter().filter_map(of_compare));
-        ranges.extend(level.success.iter().chain(failure).filter_map(of_op));
+/// If the index alone decides its comparisons, these are only the rows that it would read now. Each of Kubernetes'
+/// updates has a get that runs only after a conflict.
+pub fn of_txn(store: &Store, txn: &FlatTxn) -> Vec<RangeOptions> {
+    let compares = || txn.levels().iter().flat_map(|level| &level.compare);
+    if txn.all_operations().any(|op| of_op(op).is_some())
+        && !compares().any(is_slow_compare)
+        && let Ok((_, operations)) = chosen(&store.read(), txn)
+    {
+        return operations.iter().filter_map(of_op).collect();
     }
-    ranges
+    let operations = txn.all_operations().filter_map(of_op);
+    compares()
+        .filter_map(of_compare)
+        .chain(operations)
+        .collect()
 }
 
 /// Loads the rows that a transaction would read if it ran now. It reports any error when it does run.

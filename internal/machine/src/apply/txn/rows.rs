@@ -47,7 +47,7 @@ fn range(key: &Bytes, end: &Bytes, limit: i64) -> RangeOptions {
 }
 
 /// Whether a comparison may read the disk or visit many keys, so that readers must not wait for it.
-pub(super) fn is_slow_compare(compare: &Compare) -> bool {
+pub(crate) fn is_slow_compare(compare: &Compare) -> bool {
     !compare.range_end.is_empty() || of_compare(compare).is_some()
 }
 
