@@ -155,6 +155,8 @@ pub(crate) struct Driver {
     retention: Retention,
     /// Index of a snapshot that was saved while the log had to be kept.
     unreleased: Option<u64>,
+    /// Bytes of entries that piled up while a snapshot was installed. They do not count as a backlog while they drain.
+    install_backlog: usize,
     /// Appends handed to the WAL thread and not answered yet.
     pub(crate) appends_in_flight: usize,
     /// Jobs handed to the apply thread and not answered yet.
@@ -215,6 +217,7 @@ impl Driver {
             outgoing: OutgoingSnapshots::new(limits.snapshot_hold_ticks),
             retention: Retention::new(limits.snapshot_hold_ticks),
             unreleased: None,
+            install_backlog: 0,
             appends_in_flight: 0,
             applies_in_flight: 0,
             leader: NONE,

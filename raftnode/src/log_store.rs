@@ -1,6 +1,6 @@
 //! The raft log as the consensus core reads it: the recent part in memory, the rest in the WAL.
 //!
-//! Memory holds everything not yet applied, and behind it a tail for followers that lag, bounded by bytes
+//! Memory holds everything not yet applied (on a learner, up to a limit), and a tail for followers that lag, bounded by bytes
 //! (etcd bounds it by entries, so large values make its log large). Entries before that tail, as far as
 //! the WAL keeps them for followers, are read back from there.
 //! Written by whoever writes the WAL; the raft thread shortens it.

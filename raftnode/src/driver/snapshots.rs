@@ -20,7 +20,12 @@ impl Driver {
         message.r#type() == MessageType::MsgApp
             && !message.entries.is_empty()
             && self.published.commit.load(Ordering::Relaxed) > self.published.applied.get()
-            && self.log.bytes() > self.limits.log_bytes.saturating_add(MAX_UNAPPLIED_BYTES)
+            && self.unapplied_bytes() > self.install_backlog + MAX_UNAPPLIED_BYTES
+    }
+
+    /// The memory that the log uses beyond the limit for applied entries.
+    fn unapplied_bytes(&self) -> usize {
+        self.log.bytes().saturating_sub(self.limits.log_bytes)
     }
 
     pub(super) fn snapshot_saved(&mut self, snapshot: Snapshot, work: &mut Work) {
@@ -83,17 +88,27 @@ impl Driver {
         }
     }
 
-    /// Keeps the applied part of the log in memory within its bounds, and publishes the log's sizes.
-    pub(super) fn trim_log(&self) {
+    /// Keeps the log in memory within its bounds, and publishes the log's sizes.
+    pub(super) fn trim_log(&mut self) {
         let bytes = if self.is_sole_voter() {
             SOLE_VOTER_LOG_BYTES
         } else {
             self.limits.log_bytes
         };
         // Past the durable index, the store can still hold entries that the applied ones are about to replace.
-        let limit = self.published.applied.get().min(self.durable.get());
-        self.log.trim(limit, bytes);
+        let (applied, durable) = (self.published.applied.get(), self.durable.get());
+        self.log.trim(applied.min(durable), bytes);
         let published = &self.published;
+        // A learner reads its backlog back from the WAL. A voter would have to read all of it before each campaign.
+        if published.is_learner.load(Ordering::Relaxed) {
+            self.log
+                .trim(durable, bytes.saturating_add(MAX_UNAPPLIED_BYTES / 2));
+        }
+        // No leader keeps its log for a long install, so dropping appends would lead to one snapshot after another.
+        let is_installing = self.log.first_index().is_ok_and(|it| it - 1 > applied);
+        if is_installing || self.unapplied_bytes() < self.install_backlog {
+            self.install_backlog = self.unapplied_bytes();
+        }
         published
             .log_bytes
             .store(self.log.bytes() as u64, Ordering::Relaxed);

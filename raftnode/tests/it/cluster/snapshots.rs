@@ -242,3 +242,70 @@ fn a_follower_that_does_not_apply_falls_behind_instead_of_keeping_every_entry() 
     let last = world.applied(leader);
     world.until("it catches up", |world| world.applied(slow) >= last);
 }
+
+/// Proposes `mebibytes` entries of 1 MiB while `slow` applies nothing. Returns the MiB that its log then has in memory.
+fn load_without_applying(world: &mut World, leader: u64, slow: u64, mebibytes: usize) -> u64 {
+    let data = bytes::Bytes::from(vec![b'x'; 1 << 20]);
+    for _ in 0..mebibytes {
+        let (name, _) = world.name();
+        world.node(leader).propose(name, data.clone()).unwrap();
+        world.round_without(&[(slow, Role::Apply)]);
+    }
+    world.node(slow).published().log_bytes() >> 20
+}
+
+/// Lets `receiver` get a snapshot and then 150 MiB of entries before it installs the snapshot. Returns the MiB that its
+/// log has in memory by then.
+fn install_slowly(world: &mut World, leader: u64, receiver: u64) -> u64 {
+    let before = world.applied(receiver);
+    for _ in 0..30 {
+        world.round_without(&[(receiver, Role::Apply)]);
+    }
+    assert_eq!(world.network.lock().snapshots, 1);
+    let kept = load_without_applying(world, leader, receiver, 150);
+    assert_eq!(world.applied(receiver), before);
+    let last = world.applied(leader);
+    assert_eq!(
+        world.node(receiver).status().commit,
+        last,
+        "the receiver must not depend on the leader keeping its log"
+    );
+    world.until("it catches up", |world| world.applied(receiver) >= last);
+    assert_eq!(world.network.lock().snapshots, 1);
+    world.agree();
+    kept
+}
+
+fn rarely_saved() -> Settings {
+    Settings {
+        snapshot_count: 400,
+        commit_every: u64::MAX,
+        ..Settings::default()
+    }
+}
+
+#[test]
+fn a_voter_accepts_appends_during_a_long_install_and_is_limited_again_afterwards() {
+    let mut world = World::new(3, rarely_saved());
+    let (leader, away) = lag(&mut world, 410);
+    world.network.lock().heal();
+    install_slowly(&mut world, leader, away);
+    world.round();
+    let kept = load_without_applying(&mut world, leader, away, 140);
+    assert!((128..135).contains(&kept), "{kept} MiB");
+}
+
+#[test]
+fn a_learner_keeps_the_appends_of_a_long_install_in_its_wal() {
+    use varve_proto::raftpb::ConfChangeType::ConfChangeAddLearnerNode;
+    let mut world = World::new(1, rarely_saved());
+    world.elect();
+    for _ in 0..410 {
+        world.put(1);
+    }
+    world.add_slot(5);
+    world.start(5).unwrap();
+    world.change(1, ConfChangeAddLearnerNode, 5);
+    let kept = install_slowly(&mut world, 1, 5);
+    assert!(kept <= 65, "{kept} MiB");
+}
