@@ -154,15 +154,11 @@ impl BtreeEngine {
             generations: None,
             defers_verification: false,
         };
-        let checksum_file_error = match log {
-            Some(log) => integrity::attach_checksums(
-                &mut checksums,
-                log,
-                &meta,
-                &mut pages,
-                options.read_only,
-            )?,
-            None => None,
+        let (checksum_file_error, walked) = match log {
+            Some(log) => {
+                integrity::attach_checksums(&mut checksums, log, &meta, &mut pages, &options)?
+            }
+            None => (None, None),
         };
         let free_list = HintFile::new(&*fs, Sidecar::Freelist.of(path));
         // Reading the pages of a recovered commit shows that this file has them.
@@ -179,7 +175,9 @@ impl BtreeEngine {
                     slack,
                     ..Space::default()
                 },
-                _ => space::walk(&pages, &meta, options.freelist_type)?,
+                _ => {
+                    walked.map_or_else(|| space::walk(&pages, &meta, options.freelist_type), Ok)?
+                }
             },
         };
         let (mut needs_meta, mut previous_high_water) = (false, meta.high_water);

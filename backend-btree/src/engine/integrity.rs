@@ -5,12 +5,12 @@ use varve_backend::bbolt::{Meta, PageHeader};
 use varve_backend::{Error, Result, ScrubPosition};
 use varve_vfs::read_uncached;
 
+use super::space::{self, Space};
 use super::{BtreeEngine, Writer, sidecar};
 use crate::checksums::file::{ChecksumFile, LogRef};
-use crate::checksums::{Table, prefix};
-use crate::options::Checksums;
+use crate::checksums::prefix;
+use crate::options::{BtreeOptions, Checksums};
 use crate::page::{Pages, corrupt};
-use crate::walk::{PageSet, claim, each_run};
 
 impl BtreeEngine {
     /// Why [`open_with_checksums`](Self::open_with_checksums) could not use `<path>.sums`, although the database was
@@ -133,39 +133,33 @@ impl BtreeEngine {
     }
 }
 
-/// Gives `pages` their stored checksums, or computes new ones. Returns why stored checksums were unusable.
+/// Gives `pages` their stored checksums, or computes new ones. Returns why stored checksums were unusable, and the free
+/// space if it had to walk the tree, which saves a second pass over the file.
 pub(super) fn attach_checksums(
     checksums: &mut ChecksumFile,
     commit: LogRef,
     meta: &Meta,
     pages: &mut Pages,
-    read_only: bool,
-) -> Result<Option<Error>> {
+    options: &BtreeOptions,
+) -> Result<(Option<Error>, Option<Space>)> {
     let (table, error) = match commit.token {
         0 => (None, None),
-        _ => match checksums.load(commit, meta.high_water, read_only) {
+        _ => match checksums.load(commit, meta.high_water, options.read_only) {
             Ok(table) => (Some(table), None),
             Err(error) => (None, Some(error)),
         },
     };
-    pages.checksums = match table {
-        None if !read_only => Some(compute_checksums(checksums.new_table(), pages, meta.root)?),
-        loaded => loaded,
-    };
-    Ok(error)
-}
-
-/// Computes the checksums of a tree that has none.
-fn compute_checksums(table: Table, pages: &Pages, root: u64) -> Result<Table> {
-    let mut seen = PageSet::new(pages.high_water);
-    let mut entries = Vec::new();
-    each_run(pages, root, &mut |run, node| {
-        claim(pages, &mut seen, run)?;
+    if table.is_some() || options.read_only {
+        pages.checksums = table;
+        return Ok((error, None));
+    }
+    let (table, mut entries) = (checksums.new_table(), Vec::new());
+    let space = space::walk_with(pages, meta, options.freelist_type, |run, node| {
         prefix::push_run(run.start, node.page(), pages.page_size, &mut entries);
         entries
             .drain(..)
             .for_each(|entry| table.set(entry, pages.high_water));
-        Ok(())
     })?;
-    Ok(table)
+    pages.checksums = Some(table);
+    Ok((error, Some(space)))
 }

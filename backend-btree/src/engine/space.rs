@@ -9,7 +9,7 @@ use crate::checksums::space::Summary;
 use crate::freelist::{FreeList, Run};
 use crate::live::LivePages;
 use crate::options::FreelistType;
-use crate::page::Pages;
+use crate::page::{Node, Pages};
 use crate::single_child::has_single_child;
 use crate::slack::{self, Slack};
 use crate::walk::{PageSet, claim, each_run, freelist_run};
@@ -37,6 +37,16 @@ impl Space {
 /// Walks the tree: what it does not reach is free. A persisted list is not believed, but its own pages
 /// are in use until the next commit lets go of them.
 pub(super) fn walk(pages: &Pages, meta: &Meta, kind: FreelistType) -> Result<Space> {
+    walk_with(pages, meta, kind, |_, _| ())
+}
+
+/// Like [`walk`], and calls `visit` once for each node.
+pub(super) fn walk_with(
+    pages: &Pages,
+    meta: &Meta,
+    kind: FreelistType,
+    mut visit: impl FnMut(Run, &Node<'_>),
+) -> Result<Space> {
     let mut seen = PageSet::new(meta.high_water);
     let freelist_page = match meta.freelist {
         NO_FREELIST => None,
@@ -49,7 +59,9 @@ pub(super) fn walk(pages: &Pages, meta: &Meta, kind: FreelistType) -> Result<Spa
     each_run(pages, meta.root, &mut |run, node| {
         slack += slack::of_node(node, pages.page_size);
         needs_merging |= has_single_child(node);
-        claim(pages, &mut seen, run)
+        claim(pages, &mut seen, run)?;
+        visit(run, node);
+        Ok(())
     })?;
     Ok(Space {
         free: FreeList::new(kind, seen.gaps().into_iter()),

@@ -205,3 +205,38 @@ fn after_a_crash_at_any_operation_the_checksums_match_and_still_protect() {
         }
     }
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn computing_checksums_adds_no_pass_over_the_file() {
+    let read_bytes = || -> u64 {
+        let io = std::fs::read_to_string("/proc/thread-self/io").unwrap();
+        let count = io.lines().find_map(|line| line.strip_prefix("rchar: "));
+        count.unwrap().parse().unwrap()
+    };
+    let options = || varve_backend_btree::BtreeOptions {
+        mmap: false,
+        sidecars: false,
+        ..small_pages()
+    };
+    let (dir, fs) = (tempfile::tempdir().unwrap(), varve_vfs::RealFs::shared);
+    let path = dir.path().join("db");
+    let db = BtreeEngine::open(fs(), &path, options()).unwrap();
+    db.commit(&revisions(0, 5000, 60)).unwrap();
+    db.commit(&revisions(0, 500, 61)).unwrap();
+    drop(db);
+
+    let before = read_bytes();
+    let db = BtreeEngine::open(fs(), &path, options()).unwrap();
+    let one_pass = read_bytes() - before;
+    let in_use = db.sizes().in_use_bytes;
+    drop(db);
+    assert!(one_pass > 5000 * 60, "{one_pass} bytes");
+
+    let before = read_bytes();
+    let db = BtreeEngine::open_with_checksums(fs(), &path, options()).unwrap();
+    let read = read_bytes() - before;
+    assert!(read < one_pass * 3 / 2, "{read} bytes, {one_pass} per pass");
+    assert_eq!(db.sizes().in_use_bytes, in_use);
+    scrub(&db).unwrap();
+}
