@@ -14,6 +14,7 @@ use crate::member::digest::{Missed, Pinned, REACH_TIMEOUT};
 use crate::member::reports::spawn_cancellable;
 use crate::peers::client::PeerError;
 use crate::peers::routes::{self, Digest, Standing, StateRequest, StateResponse};
+use crate::runtime::spawn_blocking;
 use crate::seeded::RecoveryBug;
 
 /// Attempts to find an index that no member has passed and all of them reach.
@@ -181,19 +182,20 @@ pub(crate) async fn respond(
     })
 }
 
+/// Dropping the future ends the scan, unless another caller waits for it.
 async fn state_of(core: &Arc<Core>, pinned: Arc<Pinned>, speed: Speed) -> Result<State, String> {
-    let core = Arc::clone(core);
-    let read = move |is_wanted: &dyn Fn() -> bool| {
+    let (core, _waiter) = (Arc::clone(core), pinned.waiter());
+    let read = move || {
         Ok(State {
             digest: match speed {
-                Speed::Paced => pinned.paced_digest(&core.scrub_pacer, is_wanted)?,
+                Speed::Paced => pinned.paced_digest(&core.scrub_pacer)?,
                 Speed::Full => pinned.digest()?,
             },
             is_copy: core.database_is_copy(),
             is_from_log: fingerprint(&core).is_some_and(|found| found.is_from_empty),
         })
     };
-    let state = spawn_cancellable(read).await;
+    let state = spawn_blocking(read).await;
     state.map_err(|error| error.to_string())?
 }
 

@@ -3,7 +3,7 @@
 //! An entry changes the membership, the rows and the key index one after another, and a view's consistent index can even
 //! advance after the view was taken. A view is therefore pinned only if its index is that of the last *completed* entry.
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -44,28 +44,37 @@ pub(crate) struct Pinned {
     digest: OnceLock<Result<Digest, String>>,
     /// Set by a caller that must not wait for a paced scan.
     is_urgent: AtomicBool,
+    waiters: AtomicUsize,
+}
+
+/// A caller's interest in a digest. Callers share one scan, which ends when the last of these is dropped.
+#[must_use]
+pub(crate) struct Waiter(Arc<Pinned>);
+
+impl Drop for Waiter {
+    fn drop(&mut self) {
+        if self.0.waiters.fetch_sub(1, Ordering::Relaxed) == 1 {
+            self.0.view.release();
+        }
+    }
 }
 
 impl Pinned {
+    pub(crate) fn waiter(self: &Arc<Self>) -> Waiter {
+        self.waiters.fetch_add(1, Ordering::Relaxed);
+        Waiter(Arc::clone(self))
+    }
+
     /// Reads the whole database on the first call. Fails if the view is revoked before that ends.
     pub(crate) fn digest(&self) -> Result<Digest, String> {
         self.is_urgent.store(true, Ordering::Relaxed);
         self.digest_with(&|| ())
     }
 
-    /// Like [`digest`](Self::digest), at the scrub's rate. That can take long, so it also fails once `is_wanted` is false.
-    pub(crate) fn paced_digest(
-        &self,
-        pacer: &ScrubPacer,
-        is_wanted: impl Fn() -> bool,
-    ) -> Result<Digest, String> {
-        self.digest_with(&pacer.for_scan(|| {
-            let is_urgent = self.is_urgent.load(Ordering::Relaxed);
-            if !is_urgent && !is_wanted() {
-                self.view.release();
-            }
-            !is_urgent && self.view.check().is_ok()
-        }))
+    /// Like [`digest`](Self::digest), at the scrub's rate.
+    pub(crate) fn paced_digest(&self, pacer: &ScrubPacer) -> Result<Digest, String> {
+        let is_paced = || !self.is_urgent.load(Ordering::Relaxed) && self.view.check().is_ok();
+        self.digest_with(&pacer.for_scan(is_paced))
     }
 
     fn digest_with(&self, pace: &dyn Fn()) -> Result<Digest, String> {
@@ -220,6 +229,7 @@ impl Pins {
                 membership: state.membership,
                 digest: OnceLock::new(),
                 is_urgent: AtomicBool::new(false),
+                waiters: AtomicUsize::new(0),
             })
         });
         for (_, caller) in state.waiting.extract_if(.., |(from, _)| *from <= index) {

@@ -89,3 +89,22 @@ async fn a_revoked_pin_has_no_digest_and_is_replaced() {
     drop(exclusion);
     assert_eq!(pins.pin(1).await.unwrap().digest().unwrap().revision, 2);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_ends_when_its_last_waiter_leaves() {
+    for (leaving, finishes) in [(1, true), (2, false)] {
+        let pins = member();
+        put(&pins, 2);
+        pins.reached(2);
+        let pinned = pins.pin(2).await.unwrap();
+        let waiters = Mutex::new(vec![pinned.waiter(), pinned.waiter()]);
+        // They leave after the scan has begun.
+        let digest = pinned.digest_with(&|| waiters.lock().truncate(2 - leaving));
+        assert_eq!(digest.is_ok(), finishes, "{digest:?}");
+        drop(waiters);
+        // A later caller gets the finished digest, or a new pin.
+        let later = pins.pin(2).await.unwrap();
+        assert_eq!(Arc::ptr_eq(&later, &pinned), finishes);
+        assert_eq!(later.digest().unwrap().revision, 3);
+    }
+}
