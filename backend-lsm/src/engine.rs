@@ -20,7 +20,7 @@ use varve_vfs::{DynFs, RealFs, open_hint, remove_hint, replace_hint};
 
 use crate::keeper::{Background, Keeper, Schedule};
 use crate::options::LsmOptions;
-use crate::reserve::{LOCK, is_disk_full};
+use crate::reserve::{LOCK, defer_shortage, is_disk_full};
 use crate::store::Store;
 
 mod check;
@@ -39,6 +39,9 @@ use snapshot::LsmSnapshot;
 
 /// How often a waiting commit checks whether another thread has flushed the memtable.
 const FLUSH_POLL: Duration = Duration::from_millis(2);
+
+/// Replaces the caller's snapshot, which would otherwise keep every rewritten file on the disk.
+type Refresh<'a> = &'a mut dyn FnMut() -> Result<()>;
 
 /// A storage engine that uses a directory of logs and sorted files.
 #[derive(Debug)]
@@ -217,6 +220,67 @@ impl LsmEngine {
         done
     }
 
+    /// Rewrites every file that would shrink. A full disk is an error only if no space could be freed, or if it
+    /// prevents the conversion to format 1.
+    fn reclaim_files(&self, refresh: Refresh<'_>) -> Result<()> {
+        let store = &*self.store;
+        let size = || store.file_bytes.load(Ordering::Relaxed);
+        let size_before = size();
+        while self
+            .keeper_in_a_hurry()?
+            .is_some_and(|keeper| keeper.is_worth_reclaiming(store))
+        {
+            let size_before_pass = size();
+            let disk_full = match self.rewrite_in_groups(false, refresh) {
+                Err(error) if is_disk_full(&error) => error,
+                result => return result,
+            };
+            match self.rewrite_cheapest_first(refresh) {
+                Err(error) if !is_disk_full(&error) => return Err(error),
+                _ if self.with_keeper(|keeper| Ok(keeper.has_unwanted_format(store)))? => {
+                    return Err(disk_full);
+                }
+                // The groups may fit now.
+                _ if size() < size_before_pass => {}
+                // Other snapshots may pin the freed space, so that only a later call can continue.
+                _ if size() < size_before => break,
+                result => return result,
+            }
+        }
+        Ok(())
+    }
+
+    /// Releases the keeper after each group of files, because flushes, commits on a full disk and `close` wait for it.
+    fn rewrite_in_groups(&self, is_forced: bool, refresh: Refresh<'_>) -> Result<()> {
+        let store = &*self.store;
+        let groups = self.with_keeper(|keeper| {
+            keeper.begin_reclaim(store)?;
+            Ok(keeper.pick_all(store, is_forced))
+        })?;
+        for files in groups {
+            self.with_keeper(|keeper| keeper.rewrite_files(store, &files))?;
+            refresh()?;
+        }
+        self.with_keeper(|keeper| keeper.replace_manifest(store))
+    }
+
+    /// Starts with the file that needs the least space, so that each one makes room for the next.
+    fn rewrite_cheapest_first(&self, refresh: Refresh<'_>) -> Result<()> {
+        let store = &*self.store;
+        let begin = || defer_shortage(self.with_keeper(|keeper| keeper.begin_reclaim(store)));
+        let mut begun = begin()?;
+        for _ in 0..=self.with_keeper(|keeper| Ok(keeper.files.len()))? {
+            refresh()?;
+            if !self.with_keeper(|keeper| keeper.reclaim_cheapest(store))? {
+                break;
+            }
+            if begun.is_err() {
+                begun = begin()?;
+            }
+        }
+        begun
+    }
+
     /// Blocks while the memtables exceed their bound. After a shortage the commit proceeds, because it may free space.
     fn await_flush(&self) {
         let store = &*self.store;
@@ -335,13 +399,14 @@ impl Engine for LsmEngine {
     }
 
     fn reclaim(&self) -> Result<Reclaimed> {
+        self.reclaim_with(Duration::ZERO, &mut || Ok(()))
+    }
+
+    fn reclaim_with(&self, _: Duration, refresh: Refresh<'_>) -> Result<Reclaimed> {
         let bytes_before = self.sizes().total_bytes;
-        if let Some(mut keeper) = self.keeper_in_a_hurry()? {
-            let reclaimed = keeper.reclaim(&self.store);
-            reclaimed.inspect_err(|error| self.store.fail(error))?;
-            #[cfg(feature = "failpoints")]
-            fail::fail_point!("defragBeforeRename");
-        }
+        self.reclaim_files(refresh)?;
+        #[cfg(feature = "failpoints")]
+        fail::fail_point!("defragBeforeRename");
         Ok(Reclaimed {
             bytes_before,
             bytes_after: self.sizes().total_bytes,
@@ -349,18 +414,9 @@ impl Engine for LsmEngine {
     }
 
     /// Rewrites every file. Even one without dead records can have a dictionary that was trained on another file's.
-    fn erase_with(&self, _: Duration, refresh: &mut dyn FnMut() -> Result<()>) -> Result<()> {
+    fn erase_with(&self, _: Duration, refresh: Refresh<'_>) -> Result<()> {
         let store = &*self.store;
-        let groups = self.with_keeper(|keeper| {
-            keeper.begin_reclaim(store)?;
-            Ok(keeper.pick_all(store, true))
-        })?;
-        for files in groups {
-            self.with_keeper(|keeper| keeper.rewrite_files(store, &files))?;
-            // Otherwise the caller's snapshot would keep a second copy of the store on the disk.
-            refresh()?;
-        }
-        self.with_keeper(|keeper| keeper.replace_manifest(store))?;
+        self.rewrite_in_groups(true, refresh)?;
         let hint = store.dir.join(HINT);
         remove_hint(&*store.fs, &hint).map_err(|e| varve_backend::Error::io("remove", hint, e))
     }

@@ -1,4 +1,4 @@
-//! Reclaims all dead space on request.
+//! The steps that reclaim all dead space on request. The background thread may start a job between any two of them.
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 
@@ -8,42 +8,9 @@ use super::Keeper;
 use super::pick::{is_unwanted, parts_in};
 use super::train::Trainer;
 use crate::manifest::CleanEnd;
-use crate::reserve::{defer_shortage, is_disk_full};
 use crate::store::Store;
 
 impl Keeper {
-    /// Rewrites every file that would shrink. A full disk is an error only if no space could be freed, or if it
-    /// prevents the conversion to format 1.
-    pub(crate) fn reclaim(&mut self, store: &Store) -> Result<()> {
-        if !self.is_worth_reclaiming(store) {
-            return Ok(());
-        }
-        let size = || store.file_bytes.load(Ordering::Relaxed);
-        let size_before = size();
-        let mut result = self.reclaim_all(store);
-        let disk_full = result.clone().err().filter(is_disk_full);
-        if disk_full.is_some() {
-            result = self.reclaim_file_by_file(store);
-        }
-        store.refill_reserve();
-        if let Some(error) = disk_full.filter(|_| self.has_unwanted_format(store)) {
-            return result.and(Err(error));
-        }
-        match result {
-            // Snapshots may pin the freed space, so that only a later call can continue.
-            Err(error) if is_disk_full(&error) && size() < size_before => Ok(()),
-            result => result,
-        }
-    }
-
-    fn reclaim_all(&mut self, store: &Store) -> Result<()> {
-        self.begin_reclaim(store)?;
-        for files in self.pick_all(store, false) {
-            self.rewrite_files(store, &files)?;
-        }
-        self.replace_manifest(store)
-    }
-
     /// After this, only the closed files and the manifest have values that were deleted before.
     pub(crate) fn begin_reclaim(&mut self, store: &Store) -> Result<()> {
         self.finish_job(store)?;
@@ -74,23 +41,15 @@ impl Keeper {
         self.write_manifest(store, CleanEnd::default())
     }
 
-    /// Starts with the file that needs the least space, so that each one makes room for the next.
-    fn reclaim_file_by_file(&mut self, store: &Store) -> Result<()> {
-        let mut recorded = defer_shortage(self.record_newest(store))?;
-        for _ in 0..=self.files.len() {
-            let Some(job) = self.rewrite_cheapest(store)? else {
-                break;
-            };
-            self.install(store, job)?;
-            if recorded.is_err() {
-                recorded = defer_shortage(self.record_newest(store))?;
-            }
-        }
-        recorded
+    /// Replaces the file that needs the least space. Returns whether any file would shrink.
+    pub(crate) fn reclaim_cheapest(&mut self, store: &Store) -> Result<bool> {
+        self.finish_job(store)?;
+        let job = self.rewrite_cheapest(store)?;
+        job.map_or(Ok(false), |job| self.install(store, job).map(|()| true))
     }
 
     /// Whether enough data is dead, uncompressed or in an unwanted format. The files of a small store are mostly overhead.
-    fn is_worth_reclaiming(&self, store: &Store) -> bool {
+    pub(crate) fn is_worth_reclaiming(&self, store: &Store) -> bool {
         const LEAST: u64 = 16 << 10;
         let total = store.file_bytes.load(Ordering::Relaxed);
         let live = store.newest().live_bytes();
@@ -103,7 +62,7 @@ impl Keeper {
     }
 
     /// A forgotten file counts too, because the manifest may still list it.
-    fn has_unwanted_format(&self, store: &Store) -> bool {
+    pub(crate) fn has_unwanted_format(&self, store: &Store) -> bool {
         let mut files = self.files.values().chain(self.forgotten.values());
         files.any(|file| is_unwanted(file, store))
     }

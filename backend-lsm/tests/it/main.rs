@@ -9,6 +9,7 @@ mod cleanup;
 #[cfg(unix)]
 mod cold;
 mod common;
+mod compression;
 mod conformance;
 mod crash;
 mod damage;
@@ -20,6 +21,7 @@ mod lookups;
 mod model;
 mod mutations;
 mod opening;
+mod reclaim_steps;
 mod salvage;
 #[cfg(feature = "seeded-bugs")]
 mod seeded;
