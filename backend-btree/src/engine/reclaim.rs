@@ -3,7 +3,7 @@
 //! 1. **Repack** every window of siblings that fits into fewer pages.
 //! 2. **Drain** the end of the file into lower free pages. If a multi-page node fits into no hole, **slide** the nodes
 //!    between the lowest holes away to make a longer one.
-//! 3. **Truncate** the file.
+//! 3. **Truncate** the file, [`TRIM_BYTES`] at a time.
 //!
 //! Steps use free pages if they can. The file grows only by a bounded amount, and only if no reader would keep it from
 //! shrinking again.
@@ -17,6 +17,7 @@ use std::time::Duration;
 use parking_lot::MutexGuard;
 use varve_backend::{Batch, Engine as _, Reclaimed, Result};
 
+use super::trim::TRIM_BYTES;
 use super::write::{Outcome, Request};
 use super::{BtreeEngine, Writer};
 use crate::checksums::file::ChecksumFile;
@@ -255,13 +256,27 @@ impl<'a> Reclaim<'a> {
             // The other meta page still has the higher mark.
             self.commit_meta(&mut writer, true)?;
         }
-        let mut mark = self.high_water().max(writer.previous_high_water);
-        if self.engine.must_keep_space() {
-            mark += (mark / HEADROOM_DIVISOR).max(MIN_STEP_PAGES);
-        }
+        // The first step frees enough space to change the result.
+        let keeps_space = self.engine.must_keep_space();
         #[cfg(feature = "failpoints")]
         fail::fail_point!("defragBeforeRename");
-        self.engine.cut(&mut writer, mark * self.engine.page_size)?;
+        let mut len = self.engine.file_len.load(Ordering::Relaxed);
+        loop {
+            // A commit between two steps may have raised the mark.
+            let mut mark = self.high_water().max(writer.previous_high_water);
+            if keeps_space {
+                mark += (mark / HEADROOM_DIVISOR).max(MIN_STEP_PAGES);
+            }
+            let needed = mark * self.engine.page_size;
+            len = len.saturating_sub(TRIM_BYTES).max(needed);
+            self.engine.cut(&mut writer, len)?;
+            if len == needed {
+                break;
+            }
+            MutexGuard::unlock_fair(writer);
+            (self.refresh)()?;
+            writer = self.lock()?;
+        }
         if writer.checksums.as_mut().is_some_and(ChecksumFile::resume) {
             self.commit_meta(&mut writer, true)?;
         }

@@ -21,7 +21,7 @@ const WORTH_MOVING_PERCENT: u64 = 6;
 /// Files with fewer free pages are left alone.
 const MIN_FREE_PAGES: u64 = 16;
 /// Bytes that one step removes from the file. Truncating a GiB at once blocks commits for half a second.
-const TRIM_BYTES: u64 = 16 << 20;
+pub(super) const TRIM_BYTES: u64 = 16 << 20;
 const NEARLY_FULL_BYTES: u64 = 16 << 20;
 
 impl BtreeEngine {
