@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Bytes, BytesMut};
-use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::SnapshotResponse;
 use varve_rpc::{EncodedMessage, SinkClosed, Status};
@@ -40,7 +40,7 @@ pub(in crate::api) async fn snapshot(core: &Arc<Core>, out: Outbound) -> Result<
         let mut export = core.backend_export()?;
         let total = export.len();
         tracing::info!(total_bytes = total, "sending database snapshot to client");
-        let mut digest = Sha256::new();
+        let mut digest = Context::new(&SHA256);
         let mut sent = 0_u64;
         while sent < total {
             let mut blob = BytesMut::zeroed(BLOB_BYTES);
@@ -62,7 +62,7 @@ pub(in crate::api) async fn snapshot(core: &Arc<Core>, out: Outbound) -> Result<
             sent += filled as u64;
             send(total.saturating_sub(sent), blob.freeze())?;
         }
-        send(0, Bytes::copy_from_slice(&digest.finalize()))?;
+        send(0, Bytes::copy_from_slice(digest.finish().as_ref()))?;
         let took = began.elapsed();
         core.metrics().observe_snapshot(took);
         tracing::info!(total_bytes = total, took = ?took, "sent database snapshot to client");
