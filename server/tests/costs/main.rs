@@ -1,5 +1,5 @@
 //! Bounds what a request costs a member, by counts instead of time. The counters cover the whole process, so this is a
-//! separate program with one test. Run it with `--nocapture` to see the counts.
+//! separate program whose tests run one at a time. Run it with `--nocapture` to see the counts.
 #![cfg(target_os = "linux")]
 #![expect(
     clippy::unwrap_used,
@@ -7,13 +7,19 @@
     reason = "a test and its helpers"
 )]
 
+mod cold;
+mod growth;
 mod meter;
+mod store;
 
 use meter::{Cost, Meter, UNITS};
 use varve_client::{Client, Config, range_prefix};
 use varve_proto::etcdserverpb::WatchCreateRequest;
 use varve_server::{EngineKind, Server, ServerBuilder};
 use varve_testkit::TIMEOUT;
+
+/// Each test holds this from its first line.
+static EXCLUSIVE: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
 /// The requests in one sample. The backend commits about once for this many puts.
 const BATCH: usize = 20;
@@ -125,6 +131,7 @@ fn member(engine: EngineKind) -> ServerBuilder {
 #[tokio::test]
 #[ignore = "needs root, strace"]
 async fn requests_stay_within_their_limits() {
+    let _exclusive = EXCLUSIVE.lock().await;
     varve_server::allow_mincore();
     let dir = tempfile::tempdir().unwrap();
     let mut meter = Meter::attach(dir.path());

@@ -78,6 +78,16 @@ impl Meter {
 
     /// The cost since the previous call.
     pub(crate) fn take(&mut self) -> Cost {
+        self.take_with("sync(")
+    }
+
+    /// The calls of `mincore` since the previous call, or since [`take`](Self::take).
+    pub(crate) fn take_mincore_calls(&mut self) -> usize {
+        self.take_with("mincore(")[1]
+    }
+
+    /// Counts the calls that contain `pattern` in place of the syncs.
+    fn take_with(&mut self, pattern: &str) -> Cost {
         // Reading is traced too, so the file never ends.
         let available =
             self.trace.metadata().unwrap().len() - self.trace.stream_position().unwrap();
@@ -90,7 +100,7 @@ impl Meter {
         let calls = text
             .lines()
             .filter(|line| !line.starts_with(&self.client_prefix) && !line.contains("resumed>"));
-        let syncs = calls.clone().filter(|line| line.contains("sync(")).count();
-        [calls.count(), syncs, ALLOCATIONS.swap(0, Relaxed)]
+        let matches = calls.clone().filter(|line| line.contains(pattern)).count();
+        [calls.count(), matches, ALLOCATIONS.swap(0, Relaxed)]
     }
 }
