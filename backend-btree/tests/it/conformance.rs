@@ -11,7 +11,7 @@ use crate::common::{
     revisions, small_pages,
 };
 
-fn engine_of(image: &[u8]) -> Arc<dyn Engine> {
+pub(crate) fn engine_of(image: &[u8]) -> Arc<dyn Engine> {
     let fs = SimFs::new().shared();
     let file = fs.open("/db".as_ref(), OpenOptions::create()).unwrap();
     file.write_all_at(image, 0).unwrap();

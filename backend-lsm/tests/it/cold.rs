@@ -69,7 +69,10 @@ fn assert_reads_are_cheap(dir: &Path) {
     let bulk_reads: [&dyn Fn(&LsmEngine); 5] = [
         &|db| scan(db, Direction::Forward),
         &|db| scan(db, Direction::Backward),
-        &|db| drop(db.export().unwrap()),
+        &|db| {
+            let mut export = db.export().unwrap();
+            while export.read(&mut [0; 4096]).unwrap() > 0 {}
+        },
         &|db| batches(db, (0..ROWS).rev().map(row).collect()),
         &|db| batches(db, (0..ROWS / 10).map(scattered).collect()),
     ];

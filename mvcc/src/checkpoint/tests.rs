@@ -328,6 +328,97 @@ fn an_old_file_is_not_used_after_a_compaction_that_did_not_know_it() {
     }
 }
 
+/// Opens a store that is large enough for checkpoints.
+fn open_large(disk: &SimFs, manual: bool) -> Store {
+    let options = StoreOptions {
+        hint_from_keys: 100,
+        manual,
+        ..options()
+    };
+    Store::open(
+        Backend::open(engine(disk), BackendOptions::manual()).unwrap(),
+        options,
+    )
+    .unwrap()
+}
+
+/// Deletes keys that the checkpoint has, and accepts a compaction that removes their tombstones.
+fn accept_compaction(store: &Store, prefix: &'static str) -> i64 {
+    store.write().delete_prefix(prefix).unwrap();
+    store.write().put("z".into(), "".into(), 0).unwrap();
+    let at = store.revision();
+    store.write().compact(at).unwrap();
+    at
+}
+
+#[test]
+fn a_crash_at_any_point_of_a_compaction_leaves_a_usable_checkpoint() {
+    let original = filled(Role::Store, 1).0;
+    for op in 0.. {
+        let disk = original.crash_image(CrashRule::KeepAll, 0);
+        let store = open_large(&disk, true);
+        disk.fail_at(disk.op_count() + op, varve_vfs::Fault::Crash);
+        // The second is accepted while the first is running.
+        for (prefix, steps) in [("kk/0", 25), ("k/1", usize::MAX)] {
+            if store.backend().force_commit().is_ok() {
+                accept_compaction(&store, prefix);
+            }
+            let step = |_: &usize| {
+                store.backend().force_commit().is_ok() && store.step_compaction().unwrap_or(false)
+            };
+            (0..steps).take_while(step).count();
+        }
+        let rule = CrashRule::ALL[usize::try_from(op).unwrap() % CrashRule::ALL.len()];
+        let recovered = open_large(&disk.crash_image(rule, op), true);
+        assert!(has_checkpoint(&recovered), "operation {op}, {rule:?}");
+        while recovered.step_compaction().unwrap() {}
+        assert_matches_rows(&recovered);
+        if !disk.is_crashed() {
+            return assert!(op > 20 && store.compaction_done(store.revision()));
+        }
+    }
+}
+
+#[test]
+fn a_compaction_that_starts_without_a_checkpoint_invalidates_the_old_one() {
+    for (role, hides_index) in [(Role::Store, false), (Role::Store, true), (db(0), true)] {
+        let (disk, store) = filled(Role::Store, 1);
+        let index = index_of(&disk);
+        accept_compaction(&store, "kk/");
+        store.backend().force_commit().unwrap();
+        assert!(has_checkpoint(&with_index(&disk, &index, Role::Store)));
+        drop(store);
+        if hides_index {
+            disk.remove_file("/db.index".as_ref()).unwrap();
+        }
+        let store = open(&disk, role);
+        store.core().checkpoints.give_up();
+        while store.core().compacted_rows() == 0 {
+            assert!(store.step_compaction().unwrap());
+        }
+        store.backend().force_commit().unwrap();
+        assert!(!has_checkpoint(&with_index(&disk, &index, Role::Store)));
+    }
+}
+
+#[test]
+fn the_background_thread_resumes_a_compaction_after_its_checkpoint_succeeds_or_fails() {
+    for fails in [false, true] {
+        let disk = filled(Role::Store, 1).0;
+        let store = open_large(&disk, false);
+        if fails {
+            let file = disk.open("/db.index".as_ref(), OpenOptions::read_write());
+            file.unwrap().set_len(0).unwrap();
+        }
+        let at = accept_compaction(&store, "kk/");
+        varve_testkit::wait_for("the compaction", || store.compaction_done(at).then_some(()));
+        assert!(fails || store.index_write_error().is_none());
+        let recovered = open_large(&disk.crash_image(CrashRule::KeepAll, 0), true);
+        assert!(fails || has_checkpoint(&recovered));
+        assert_matches_rows(&recovered);
+    }
+}
+
 #[test]
 fn writers_continue_while_checkpoints_are_written() {
     for role in [Role::Store, db(60 << 10)] {

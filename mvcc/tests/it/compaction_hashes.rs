@@ -168,3 +168,67 @@ fn a_backlog_merges_and_keeps_the_newest_hashes() {
     assert_eq!((prompt.0, late.0), (30, 11));
     assert_eq!((prompt.1, prompt.2), (late.1, late.2));
 }
+
+/// Overwrites and deletes some of 600 large keys, and returns the revision.
+fn churn(store: &Store, seed: u64) -> i64 {
+    let mut random = fastrand::Rng::with_seed(seed);
+    for n in 0..40 {
+        let key = format!("k{}", random.u16(..600));
+        if random.u8(..3) == 0 {
+            delete(store, &key);
+        } else {
+            put(store, &key, &n.to_string().repeat(4000));
+        }
+    }
+    // The next compaction finds a tombstone at this one's revision.
+    put(store, "last", "v");
+    delete(store, "last")
+}
+
+#[test]
+fn a_deferred_hash_equals_the_one_that_the_compaction_would_have_computed() {
+    let [eager, deferred] = [(); 2].map(|()| {
+        let store = open_on(Arc::new(MemoryEngine::new()), manual_options());
+        (0..600).for_each(|n| _ = put(&store, &format!("k{n}"), &"v".repeat(10_000)));
+        store.backend().force_commit().unwrap();
+        store
+    });
+    deferred.defer_compaction_hashes();
+    let compact_both = |seed| {
+        let at = [&eager, &deferred].map(|store| {
+            let at = churn(store, seed) - i64::from(seed % 2 == 1) * 7;
+            compact_fully(store, at);
+            at
+        });
+        assert_eq!(eager.hash_kv(0).unwrap(), deferred.hash_kv(0).unwrap());
+        at[0]
+    };
+    let has_hash = |at| {
+        deferred
+            .compaction_hashes()
+            .iter()
+            .any(|hash| hash.hash_revision == at)
+    };
+    assert!(has_hash(compact_both(0)), "the first has no old rows");
+    for seed in 1..5 {
+        let at = compact_both(seed);
+        assert!(!has_hash(at));
+        assert_eq!(deferred.hash_kv_while(at, &|| false).unwrap(), None);
+        assert_eq!(deferred.hash_kv(at).unwrap(), eager.hash_kv(at).unwrap());
+    }
+    assert_eq!(deferred.compaction_hashes(), eager.compaction_hashes());
+
+    // Once the next compaction is accepted, the old rows may go.
+    let (at, next) = (compact_both(5), churn(&deferred, 6));
+    compact(&deferred, next);
+    assert!(matches!(
+        deferred.hash_kv(at),
+        Err(varve_mvcc::Error::Compacted)
+    ));
+    finish_compaction(&deferred);
+    compact_fully(&eager, churn(&eager, 6));
+
+    deferred.expect_hash_requests();
+    let hashed: Vec<_> = (7..19).map(|seed| has_hash(compact_both(seed))).collect();
+    assert_eq!(hashed, [[true; 10].as_slice(), &[false; 2]].concat());
+}

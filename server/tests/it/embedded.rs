@@ -1,5 +1,6 @@
 //! Members that run inside the test process.
 mod abandoned_scans;
+mod blocked_exports;
 mod blocked_reads;
 mod client;
 mod custom_engine;

@@ -1,6 +1,7 @@
 //! Operations that fail: the appender says so once and refuses everything after.
+use varve_testkit::wait_for;
 use varve_vfs::{CrashRule, Fault, SimFs};
-use varve_wal::{Appender, Error, Result, Wal};
+use varve_wal::{Appender, Error, Result, Wal, WalOptions};
 
 use crate::support::{METADATA, dir, entry, open, options, snapshot, state, zero};
 
@@ -148,4 +149,30 @@ fn errors_of_the_system_name_the_file_and_the_offset() {
         again.contains("0000000000000000-0000000000000000.wal at offset 64"),
         "{again}"
     );
+}
+
+#[test]
+fn on_a_full_disk_a_batch_that_overflows_its_segment_goes_to_the_spare_one() {
+    let (sim, threaded) = (
+        SimFs::new(),
+        WalOptions {
+            inline_pipeline: false,
+            ..options()
+        },
+    );
+    let mut log = Wal::create(&sim.shared(), dir(), METADATA, threaded).unwrap();
+    wait_for("the spare segment", || {
+        (sim.used_bytes() >= 8192).then_some(())
+    });
+    sim.limit_space(Some(sim.used_bytes()));
+    let (saved, outcome) = save_all(&mut log);
+    // Each segment has room for four.
+    assert_eq!(saved, 8);
+    assert!(outcome.is_err());
+    drop(log);
+    for rule in CrashRule::ALL {
+        let image = sim.crash_image(rule, 1);
+        image.limit_space(None);
+        assert_eq!(reopen(&image).unwrap(), 8, "{rule:?}");
+    }
 }

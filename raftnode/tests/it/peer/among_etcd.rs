@@ -64,13 +64,8 @@ async fn joined(release: &Release) -> (Etcd, Member, u64) {
     (etcd, member, their_id)
 }
 
-/// Answers as a follower that accepts everything until `done`; `refuse` answers that the log is empty.
-async fn follow(
-    member: &mut Member,
-    log: &mut Log,
-    refuse: bool,
-    mut done: impl FnMut(&Log, &Message) -> bool,
-) {
+/// Answers as a follower that accepts everything until `done`.
+async fn follow(member: &mut Member, log: &mut Log, done: impl Fn(&Log) -> bool) {
     loop {
         let received = member.message().await;
         let (from, to) = (received.from, member.id);
@@ -91,9 +86,9 @@ async fn follow(
             log.term = received.term;
             let mut response = answer(MessageType::MsgAppResp);
             response.index = received.index;
-            if refuse || received.index > log.last {
+            if received.index > log.last {
                 response.reject = true;
-                response.reject_hint = if refuse { 0 } else { log.last };
+                response.reject_hint = log.last;
             } else {
                 for entry in &received.entries {
                     assert_eq!(
@@ -109,8 +104,32 @@ async fn follow(
             }
             member.peers.send(vec![response]);
         }
-        if done(log, &received) {
+        if done(log) {
             return;
+        }
+    }
+}
+
+/// Claims that the log is empty until a snapshot arrives.
+///
+/// A response that etcd handles after the transfer would start another one. So this rejects one of the queued appends, and
+/// then only the probes, of which each follows the previous rejection.
+async fn reject_until_snapshot(member: &mut Member, log: &Log) -> Snapshot {
+    let mut is_probed = false;
+    loop {
+        let received = member.message().await;
+        if received.r#type == i32::from(MessageType::MsgSnap) {
+            return received.snapshot.unwrap();
+        }
+        let is_probe = received.index <= log.last;
+        if received.r#type == i32::from(MessageType::MsgApp) && is_probe == is_probed {
+            is_probed = true;
+            member.peers.send(vec![Message {
+                term: received.term,
+                index: received.index,
+                reject: true,
+                ..message(MessageType::MsgAppResp, member.id, received.from)
+            }]);
         }
     }
 }
@@ -130,8 +149,8 @@ async fn a_real_leader_streams_to_us_and_exchanges_snapshots_with_us() {
         let mut log = Log::default();
         put(&etcd, "found/by/us", 300).await;
         let key = b"found/by/us";
-        let arrived = |log: &Log, _: &Message| log.data.windows(key.len()).any(|w| w == key);
-        follow(&mut member, &mut log, false, arrived).await;
+        let arrived = |log: &Log| log.data.windows(key.len()).any(|w| w == key);
+        follow(&mut member, &mut log, arrived).await;
         assert!(log.last > 3 && log.appends > 0);
         let posted = member.requested("POST /raft ");
 
@@ -145,16 +164,7 @@ async fn a_real_leader_streams_to_us_and_exchanges_snapshots_with_us() {
             },
         )
         .await;
-        let is_snapshot = |_: &Log, m: &Message| m.r#type == i32::from(MessageType::MsgSnap);
-        let mut received = None;
-        follow(&mut member, &mut log, true, |log, m| {
-            if is_snapshot(log, m) {
-                received = Some(m.clone());
-            }
-            received.is_some()
-        })
-        .await;
-        let metadata = received.unwrap().snapshot.unwrap().metadata;
+        let metadata = reject_until_snapshot(&mut member, &log).await.metadata;
         assert_eq!(metadata.conf_state.learners, [member.id]);
         let path = member
             .dir
@@ -164,8 +174,9 @@ async fn a_real_leader_streams_to_us_and_exchanges_snapshots_with_us() {
 
         // What lies between was streamed.
         assert_eq!(member.requested("POST /raft "), posted);
-        // This follower never acknowledges the snapshot, so a late heartbeat response makes etcd send another.
-        assert_ne!(member.requested("POST /raft/snapshot 204"), 0);
+        let count = || member.requested("POST /raft/snapshot 204");
+        eventually("the response is counted", || count() > 0).await;
+        assert_eq!(count(), 1);
 
         // And one to it, which a leader takes and pays no attention to.
         let sent = database(3 << 20);

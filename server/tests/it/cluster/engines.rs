@@ -49,10 +49,10 @@ fn members_of_different_engines_agree_through_snapshots_and_compactions() {
             group.ctl_at_last(&others, &["move-leader", &id]);
         }
 
-        // In pieces: the log is released behind a snapshot that is taken meanwhile.
+        // In pieces: the log is released behind a snapshot that is taken meanwhile. At 5 MB, `lsm` exports in one pass.
         for piece in 0..5 {
             let prefix = format!("fill{lags}/{piece}/");
-            fill(&group.seats[leads].client_url(), &prefix, 100, 1000);
+            fill(&group.seats[leads].client_url(), &prefix, 100, 10_000);
             std::thread::sleep(Duration::from_millis(150));
         }
         let revision = (400 * (round + 1)).to_string();
@@ -136,4 +136,38 @@ fn members_of_different_engines_have_equal_hashes_after_every_compaction() {
     });
     group.equal_hashes();
     group.assert_no_damage();
+}
+
+#[test]
+fn an_lsm_member_stays_within_its_quota_whether_it_gets_a_snapshot_or_the_log() {
+    require_varve();
+    for (snapshot_count, gets_snapshot) in [(20, true), (100_000, false)] {
+        let mut group = Group::new(vec![varve("3.6")]).unwrap();
+        group.flags = vec![
+            "--backend=lsm".to_owned(),
+            "--quota-backend-bytes=4194304".to_owned(),
+            "--snapshot-catchup-entries=5".to_owned(),
+            format!("--snapshot-count={snapshot_count}"),
+        ];
+        group.start_all();
+        for piece in 0..6 {
+            fill(
+                &group.seats[0].client_url(),
+                &format!("{piece}/"),
+                100,
+                20_000,
+            );
+            group.ctl(&[0], &["defrag"]);
+        }
+        let new = group.add_seat(varve("3.6"));
+        add(&mut group, &[0], false, new);
+        group.wait_healthy(new);
+        for seat in [0, new, 0, new] {
+            // A member rejects writes while it is still compressing.
+            group.ctl_at_last(&[seat], &["put", "k", "v"]);
+            assert_eq!(group.ctl(&[seat], &["alarm", "list"]), "");
+        }
+        let output = group.seats[new].output();
+        assert_eq!(output.contains("applied snapshot"), gets_snapshot);
+    }
 }

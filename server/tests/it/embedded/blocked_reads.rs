@@ -232,6 +232,11 @@ async fn a_request_that_waits_for_the_disk_delays_no_other() {
         target_union: Some(TargetUnion::Value(COLD.into())),
         ..is_absent.clone()
     };
+    let is_unchanged = Compare {
+        target: CompareTarget::Mod.into(),
+        target_union: Some(TargetUnion::ModRevision(1)),
+        ..is_absent.clone()
+    };
     let delete = DeleteRangeRequest {
         key: "/cold/".into(),
         range_end: "/cold0".into(),
@@ -292,6 +297,11 @@ async fn a_request_that_waits_for_the_disk_delays_no_other() {
             write("/cold/quota").encode_to_vec(),
         ),
         ("delete", Method::DeleteRange, delete.encode_to_vec()),
+        (
+            "update after a conflict",
+            Method::Txn,
+            txn(Some(is_unchanged), vec![other.clone()], vec![read.clone()]),
+        ),
         (
             "create of an existing key",
             Method::Txn,
