@@ -18,8 +18,12 @@ def block(page: str, heading: str, index: int = 0) -> str:
     return text
 
 
+def restore_steps() -> list[str]:
+    return [block("backup.md", "Restore the packaged service", step) for step in range(3)]
+
+
 def restore_runbook() -> str:
-    return "".join(block("backup.md", "Restore the packaged service", step) for step in range(4))
+    return "".join(restore_steps())
 
 
 def main() -> None:

@@ -1,9 +1,10 @@
 """One member under the packaged units."""
 
 import json
+import time
 import unittest
 
-from guide import block, restore_runbook
+from guide import block, restore_runbook, restore_steps
 from host import Host
 
 DATA = "/var/lib/varve/default"
@@ -54,22 +55,47 @@ class Service(unittest.TestCase):
         host.install()
         host.append(SETTINGS, "DAEMON_ARGS=--initial-cluster-token=first")
         host.run("systemctl start varve; varvectl put key a; varvectl snapshot save a.db; varvectl put key lost")
-        revisions = []
+        revisions = [3]
+
+        def restore(script: str) -> None:
+            self.assertIn(RESTORED, host.run(script))
+            self.assertEqual(host.get("key"), "a")
+            host.run("varvectl snapshot save b.db")
+            revision = json.loads(host.run("varvectl put other 1 -w json"))["header"]["revision"]
+            self.assertGreater(revision, revisions[-1] + 1)
+            # The next restore relies on this, and so do clients that parse JSON numbers as doubles.
+            self.assertLess(revision, time.time() * 1e6)
+            revisions.append(revision)
+
         # The second backup has the first restore's revision, but no later write.
         for backup in ("a.db", "b.db", "a.db"):
-            self.assertIn(RESTORED, host.run(restore_runbook().replace("backup.db", backup)))
-            host.run("varvectl snapshot save b.db")
-            revisions.append(json.loads(host.run("varvectl put other 1 -w json"))["header"]["revision"])
-        self.assertEqual(revisions, sorted(set(revisions)))
+            restore(restore_runbook().replace("backup.db", backup))
         host.run("varvectl put key current; dpkg --purge varve")
         host.install()
         host.run(f"systemctl start varve; ls -d {DATA}/member.~{{1,2,3}}~/snap")
         self.assertEqual(host.get("key"), "current")
 
-        # A recreated member does not know which revisions clients have seen.
-        host.run(f"systemctl stop varve; rm -r {DATA}/member; systemctl start varve; varvectl put key new")
-        host.fails("set +e\n" + restore_runbook().replace("backup.db", "b.db"), "Not restored")
-        self.assertEqual(host.get("key"), "new")
+        # A recreated member does not know which revisions clients have seen, and neither does a corrupt one.
+        host.run("cp a.db backup.db")
+        for loss in (f"rm -r {DATA}/member; systemctl start varve", f"truncate -s 8192 {DATA}/member/snap/db"):
+            host.run(f"systemctl stop varve; {loss}")
+            restore(restore_runbook())
+
+        # A restart while the settings change must not archive the abandoned history to the new URL.
+        prepare, stop, swap = restore_steps()
+        restore(f"""{prepare}{stop}
+            install -d -o varve /srv/new; printf '%s\\n' ETCD_ARCHIVE=file:///srv/new ETCD_ARCHIVE_LAG=1s >> {SETTINGS}
+            if pgrep -x varve || systemctl restart varve; then exit 1; fi
+            {swap}""")
+        host.wait(f"varveutl archive verify --from file:///srv/new --to-revision {revisions[-1]}")
+
+        host.run("varvectl put key new")
+        for fault, cause in [
+            ('cp b.db backup.db; date() { command date -d yesterday "$@"; }', "The clock is behind"),
+            ('sudo() { "$@" && [ "$3" != status ]; }', "Not restored"),
+        ]:
+            host.fails(f"set +e; {fault}\n{restore_runbook()}", cause)
+            self.assertEqual(host.get("key"), "new")
 
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host
