@@ -34,26 +34,28 @@ check_data() {
 
 # Another member would lose its directory, and then start an empty cluster, or lose access to its files.
 check_other_members() {
-    local found members pid own path roots=("$old_home")
+    local found members pid own path roots=("$old_home" "$new_home")
     own=$(systemctl show -P MainPID etcd varve)
     while IFS=/ read -r _ _ pid _; do
         grep -qx "$pid" <<< "$own" || fail "process $pid, another member, runs as the user $from and may share files that" \
             "the switch changes. Stop it, and give it its own user and directories"
     done < <(find /proc/[0-9]*/fd -user "$from" -lname '*/member/snap/*' 2> /dev/null)
-    # These directories get a new owner.
+    # hand_over changes the owners in these directories, and follows their links.
     for path in "${paths[@]}"; do
+        [ ! -d "$path" ] || roots+=("$path")
         while IFS= read -r found; do
             if [[ -d $found && $(stat -L -c %U "$found") = "$from" ]]; then roots+=("$found"); fi
         done < <(ancestors "$path")
     done
     [ -e "$old_home" ] || roots=("${roots[@]:1}")
-    [ "${#roots[@]}" -gt 0 ] || return 0
-    members=$(find -H "${roots[@]}" -ignore_readdir_race -type d -path '*/member/snap' -prune -print) ||
+    members=$(find -L "${roots[@]}" -ignore_readdir_race -type d -path '*/member/snap' -prune \
+        \( -path "$old_home/*" -o -user "$from" -o -group "$from" \) -print) ||
         fail "failed to search ${roots[*]} for other members. Fix the error above"
     # The package's first start leaves `default` behind if the operator then chooses another directory.
     while IFS= read -r found; do
-        [[ -z $found || $found -ef $data || $found -ef $old_home/default ]] || fail "$found is not this member's data directory," \
-            "$data, but would move or change its owner with it. Move it elsewhere, and change any service that uses it"
+        [[ -z $found || $found -ef $data || $found -ef $old_home/default || $found -ef $new_home/default ]] ||
+            fail "$found is not this member's data directory, $data, but would move or change its owner with it." \
+                "Move it elsewhere, and change any service that uses it"
     done < <(printf '%s\n' "$members" | sed 's#/member/snap$##')
 }
 
@@ -73,11 +75,40 @@ check_settings_for_etcd() {
         "For --certs-dir, varve preflight prints etcd's flags"
 }
 
+stop_command() {
+    local services=$from
+    [ "${#old_drop_ins[@]}" -eq 0 ] || services="etcd varve"
+    echo "systemctl mask $services; systemctl stop --job-mode=ignore-dependencies $services"
+}
+
+# Prints the mount points below the directory $1, relative to it. Nested ones come before their parents.
+mounts_below() {
+    local real mount
+    real=$(realpath -m "$1")
+    findmnt --list --noheadings --output TARGET | LC_ALL=C sort -r |
+        while IFS= read -r mount; do [[ $mount != "$real"/* ]] || echo "${mount#"$real"/}"; done
+}
+
+# A rename neither moves nor replaces a mount point.
+check_mounts() {
+    local mount entry
+    while IFS= read -r mount; do
+        # At the same place in the new home, a deeper volume would be in the way of the directory that contains it.
+        [[ $mount != */* ]] || fail "$old_home/$mount is a mount point. Run '$(stop_command)', and mount it outside" \
+            "$old_home and $new_home instead, also in /etc/fstab. Replace the empty directory with a link to it, and run this again"
+        fail "$old_home/$mount is a mount point. Run '$(stop_command)', mount it at $new_home/$mount instead, also in" \
+            "/etc/fstab, and remove the empty directory. Put the new path in the settings, and run this again"
+    done < <(mounts_below "$old_home")
+    while IFS= read -r mount; do
+        entry=$old_home/${mount%%/*}
+        ! is_present "$entry" || fail "$entry cannot move, because $new_home/$mount is a mount point. If $entry is" \
+            "empty, remove it. Otherwise, mount that volume elsewhere, also in /etc/fstab"
+    done < <(mounts_below "$new_home")
+}
+
 # Only renames are allowed: a copy would take the member off its volume, and could fill another one.
 check_moves() {
-    local entry target found mask services=$from
-    [ "${#old_drop_ins[@]}" -eq 0 ] || services="etcd varve"
-    mask="systemctl mask $services; systemctl stop --job-mode=ignore-dependencies $services"
+    local entry target found
     for entry in "${entries[@]/#/$old_home/}"; do
         is_present "$entry" || continue
         target=$new_home/${entry##*/}
@@ -88,14 +119,10 @@ check_moves() {
             fail "both $entry and $target exist. The settings select $data. If you have moved the data, correct the" \
                 "settings. Then move the outdated directory out of its parent"
         [ "$(mount_of "$old_home")" = "$(mount_of "$new_home")" ] ||
-            fail "$old_home and $new_home are on different volumes. Run '$mask', and mount the data's" \
+            fail "$old_home and $new_home are on different volumes. Run '$(stop_command)', and mount the data's" \
                 "volume at $new_home instead, also in /etc/fstab. In $settings or the configuration file, set the data" \
                 "directory to $(renamed "$data"), and change any WAL directory likewise. Then run this again"
         found=$(find "$entry" -lname "$old_home/*" -print -quit)
         [ -z "$found" ] || fail "the link $found would break. Make it relative"
     done
-    if found=$(findmnt --list --noheadings --output TARGET | grep "^$(realpath -m "$old_home")/"); then
-        fail "$found is a mount point. Run '$mask', mount it at $(renamed "$found") instead, also in" \
-            "/etc/fstab, and remove the empty directory. Put the new path in the settings, and run this again"
-    fi
 }

@@ -137,6 +137,12 @@ class Migration(unittest.TestCase):
         host.run("systemctl start etcd")
         self.assertIn("Preflight passed", host.follow("preflight.md", "Preflight checks"))
         host.fails(f'mv() {{ [ "$1" != -vT ] && command mv "$@"; }}; export -f mv; {SWITCH} from-etcd', "incomplete")
+        # The paths that the switch has written into the file do not prevent the undo.
+        host.fails(f"chown() {{ return 1; }}; export -f chown; {SWITCH} from-etcd", "incomplete")
+        host.drop_in("varve", "read-only", "[Service]\nReadOnlyPaths=/var/lib/varve/member")
+        host.fails(f"{SWITCH} from-etcd", "was undone")
+        self.assert_served_by("etcd")
+        host.run("rm /etc/systemd/system/varve.service.d/read-only.conf")
         for step, unit in [(self.migrate, "varve"), (self.roll_back, "etcd"), (self.migrate, "varve")]:
             step()
             self.assertEqual(host.show(unit, "Restart"), "always")
@@ -154,6 +160,11 @@ class Migration(unittest.TestCase):
             ("mkdir -p /var/lib/varve/default/member", "both", "rm -r /var/lib/varve/default"),
             ("mount --bind /var/lib/etcd{,}", "different volumes", "umount /var/lib/etcd"),
             ("mount --bind /var/lib/etcd/default{,}", "mount point", "umount /var/lib/etcd/default"),
+            (
+                "mount --mkdir -t tmpfs empty /var/lib/varve/default",
+                "/var/lib/varve/default is a mount point",
+                "umount /var/lib/varve/default; rmdir /var/lib/varve/default",
+            ),
             ("mount -t tmpfs empty /var/lib/etcd", "found no data", "umount /var/lib/etcd"),
             (f"mkdir {drop_ins}; echo ExecStart= > {drop_ins}/a.conf", "a.conf", f"rm -r {drop_ins}"),
             ("ln -s /var/lib/etcd /srv; echo ETCD_DATA_DIR=/srv/etcd/default > /etc/default/etcd", "leads into", reset),
@@ -168,13 +179,19 @@ class Migration(unittest.TestCase):
             ("echo ETCD_KEY_FILE=/var/tmp/key > /etc/default/etcd", "cannot access", reset),
             ("mkdir -p /var/lib/etcd/events/member/snap", "events is not this member's", "rm -r /var/lib/etcd/events"),
             (
+                "install -d -o etcd /c/events/member/snap; ln -s /c/events /var/lib/etcd",
+                "/var/lib/etcd/events is not this member's",
+                "rm /var/lib/etcd/events",
+            ),
+            ("echo ETCD_LOG_OUTPUTS=/c > /etc/default/etcd", "/c/events is not this member's", reset),
+            (
                 """install -d -o etcd /b{,/tls,/events/member/snap}; ln -s /b/tls /tls
                 echo ETCD_KEY_FILE=/tls/key > /etc/default/etcd""",
                 "/b/events is not this member's",
                 reset,
             ),
             (
-                """printf '%s\\n' '#!/bin/sh' '[ "$1" != -H ] && exec /usr/bin/find "$@"' > /usr/local/bin/find
+                """printf '%s\\n' '#!/bin/sh' '[ "$1" != -L ] && exec /usr/bin/find "$@"' > /usr/local/bin/find
                 chmod +x /usr/local/bin/find""",
                 "failed to search /var/lib/etcd",
                 "rm /usr/local/bin/find",
@@ -218,6 +235,7 @@ class Migration(unittest.TestCase):
         host.run("rmdir /var/lib/etcd/lost+found; umount -l /var/lib/etcd; echo DAEMON_ARGS= >> /etc/default/varve")
         self.roll_back()
         self.assertIn("/data", host.show("etcd", "RequiresMountsFor"))
+        self.assertGreater(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], 10**15)
 
     def test_the_advice_for_a_volume_leads_to_a_switch(self) -> None:
         host = self.host
@@ -238,6 +256,18 @@ class Migration(unittest.TestCase):
             "rm /etc/systemd/system/varve.service.d/read-only.conf; systemctl daemon-reload; systemctl start varve"
         )
         self.assert_served_by("varve")
+
+        # A volume deeper in the data directory cannot be mounted at its new path before the directory has moved.
+        wal = "/var/lib/varve/default/member/wal"
+        host.run(f"""
+            systemctl stop varve; umount /var/lib/varve; mv /volume/default /var/lib/varve
+            mv {wal} /volume; mkdir /wal; mount --mkdir --bind /volume/wal {wal}; systemctl start varve""")
+        host.fails(f"{SWITCH} to-etcd", "Replace the empty directory with a link")
+        self.assert_served_by("varve")
+        host.run(stop.replace("etcd", "varve"))
+        host.run(f"umount {wal}; mount --bind /volume/wal /wal; rmdir {wal}; ln -s /wal {wal}")
+        self.roll_back()
+        self.migrate()
 
     def test_an_interrupted_switch_only_rolls_forward(self) -> None:
         host = self.host
