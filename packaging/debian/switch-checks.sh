@@ -48,15 +48,16 @@ check_other_members() {
         done < <(ancestors "$path")
     done
     [ -e "$old_home" ] || roots=("${roots[@]:1}")
-    members=$(find -L "${roots[@]}" -ignore_readdir_race -type d -path '*/member/snap' -prune \
+    members=$(find -L "${roots[@]}" -ignore_readdir_race \( -type d -path '*/member/snap' -prune -o -type f -name '*.wal' \) \
         \( -path "$old_home/*" -o -user "$from" -o -group "$from" \) -print) ||
         fail "failed to search ${roots[*]} for other members. Fix the error above"
-    # The package's first start leaves `default` behind if the operator then chooses another directory.
+    # The package's first start leaves `default` behind if the operator then chooses another directory, and the guide's
+    # restore leaves `member.~N~`.
     while IFS= read -r found; do
-        [[ -z $found || $found -ef $data || $found -ef $old_home/default || $found -ef $new_home/default ]] ||
-            fail "$found is not this member's data directory, $data, but would move or change its owner with it." \
+        [[ -z $found || $found -ef $data || $found -ef $wal || $found -ef $old_home/default || $found -ef $new_home/default ]] ||
+            fail "$found is not this member's data or WAL directory, but would move or change its owner with it." \
                 "Move it elsewhere, and change any service that uses it"
-    done < <(printf '%s\n' "$members" | sed 's#/member/snap$##')
+    done < <(printf '%s\n' "$members" | sed -E 's#/[^/]*\.wal$##; s#/member(\.~[0-9]+~)?/(snap|wal)$##' | sort -u)
 }
 
 # etcd ignores a variable that it does not know. Without --certs-dir, it would then serve plaintext.

@@ -37,9 +37,9 @@ renamed() { sed -E "$rename_home" <<< "$1"; }
 # Prints the path $1, or its new name if an interrupted switch has moved it.
 current() { if [[ $stage = moving && ! -e $1 ]]; then renamed "$1"; else echo "$1"; fi; }
 
-# Sets `paths`, `data` to the member's data directory, and `identity` to the inodes of its state, which a rename preserves.
+# Sets `paths`, the member's directories `data` and `wal`, and `identity` to the inodes of its state, which a rename preserves.
 locate_member() {
-    local pid open wal state segments
+    local pid open state segments
     [ -f "$settings" ] || fail "$settings does not exist"
     mapfile -t paths < <(configured_paths)
     data=$(setting data-dir)
@@ -47,7 +47,7 @@ locate_member() {
     [ -d "$state/snap" ] || state=$(current "$data/proxy")
     [[ $data = /* && -d $state ]] || fail "found no data in '$data', which $settings selects. Mount its volume, or" \
         "if you have moved the data, put the new path in the settings"
-    data=${state%/*}
+    data=${state%/*} wal=
     identity=$(stat -L -c %d:%i "$state")
     if [ "$state" = "$data/member" ]; then
         wal=$(setting wal-dir)

@@ -134,14 +134,17 @@ class Migration(unittest.TestCase):
             "client-transport-security: {cert-file: /etc/etcd/tls/a.crt, key-file: /etc/etcd/tls/a.key}",
         )
         host.drop_in("etcd", "limits", "[Service]\nRestart=always")
-        host.run("systemctl start etcd")
+        host.run("systemctl start etcd; cp /etc/etcd/etcd.yml .")
         self.assertIn("Preflight passed", host.follow("preflight.md", "Preflight checks"))
         host.fails(f'mv() {{ [ "$1" != -vT ] && command mv "$@"; }}; export -f mv; {SWITCH} from-etcd', "incomplete")
         # The paths that the switch has written into the file do not prevent the undo.
         host.fails(f"chown() {{ return 1; }}; export -f chown; {SWITCH} from-etcd", "incomplete")
         host.drop_in("varve", "read-only", "[Service]\nReadOnlyPaths=/var/lib/varve/member")
-        host.fails(f"{SWITCH} from-etcd", "was undone")
+        host.append("/etc/etcd/etcd.yml", "# edited")
+        host.fails(f"{SWITCH} from-etcd &> log || {{ cat log; false; }}", "was undone")
+        host.run("grep 'That version is now /etc/etcd/etcd.yml.edited-' log")
         self.assert_served_by("etcd")
+        host.run("cmp etcd.yml /etc/etcd/etcd.yml; grep -x '# edited' /etc/etcd/etcd.yml.edited-*")
         host.run("rm /etc/systemd/system/varve.service.d/read-only.conf")
         for step, unit in [(self.migrate, "varve"), (self.roll_back, "etcd"), (self.migrate, "varve")]:
             step()
@@ -178,6 +181,7 @@ class Migration(unittest.TestCase):
             ("mv /var/lib/{etcd,varve}/default", "found no data", "mv /var/lib/{varve,etcd}/default"),
             ("echo ETCD_KEY_FILE=/var/tmp/key > /etc/default/etcd", "cannot access", reset),
             ("mkdir -p /var/lib/etcd/events/member/snap", "events is not this member's", "rm -r /var/lib/etcd/events"),
+            ("install -D /dev/null /var/lib/etcd/b/0.wal", "etcd/b is not this member's", "rm -r /var/lib/etcd/b"),
             (
                 "install -d -o etcd /c/events/member/snap; ln -s /c/events /var/lib/etcd",
                 "/var/lib/etcd/events is not this member's",
@@ -245,17 +249,16 @@ class Migration(unittest.TestCase):
         stop = "systemctl mask etcd; systemctl stop --job-mode=ignore-dependencies etcd"
         host.fails(f"{SWITCH} from-etcd", stop)
         host.run(f"{stop}; umount /var/lib/etcd; mount --bind /volume /var/lib/varve")
-        host.append("/etc/default/etcd", "ETCD_DATA_DIR=/var/lib/varve/default")
+        host.append("/etc/default/etcd", "ETCD_DATA_DIR=/var/lib/etcd/default", "ETCD_DATA_DIR=/var/lib/varve/default")
         # The volume has hidden the directory of etcd's first start.
         host.fails(f"{SWITCH} from-etcd", "Move it out of /var/lib/etcd")
         host.run("mv /var/lib/etcd/default /srv; systemctl unmask etcd; systemctl start etcd")
-        # An undo would point etcd's settings away from the volume.
+        # The undo must not point etcd's settings away from the volume.
         host.drop_in("varve", "read-only", "[Service]\nReadOnlyPaths=/var/lib/varve/default")
-        host.fails(f"{SWITCH} from-etcd", "Fix the cause and start it")
-        host.run(
-            "rm /etc/systemd/system/varve.service.d/read-only.conf; systemctl daemon-reload; systemctl start varve"
-        )
-        self.assert_served_by("varve")
+        host.fails(f"cp /etc/default/etcd before; {SWITCH} from-etcd", "was undone")
+        self.assert_served_by("etcd")
+        host.run("cmp before /etc/default/etcd; rm /etc/systemd/system/varve.service.d/read-only.conf")
+        self.migrate()
 
         # A volume deeper in the data directory cannot be mounted at its new path before the directory has moved.
         wal = "/var/lib/varve/default/member/wal"
