@@ -40,6 +40,10 @@ class Service(unittest.TestCase):
         host = self.host
         host.follow("installing.md", "Debian and Ubuntu")
         self.serve_back_up_and_restore()
+        # A failed restore must not start an empty cluster.
+        for heading in ("Restore a snapshot", "Restore a cluster"):
+            restore = block("backup.md", heading, 1).replace("backup.db", "missing.db")
+            host.run(f"set +e; varve() {{ touch started; }}\n{restore}wait; test ! -e started")
         host.run("ls /usr/share/bash-completion/completions/{varve{,ctl,utl,-bench},etcd-dump-{db,snap,wal}}.bash")
         before = host.show("varve", "MainPID")
         self.assertNotIn("warning", host.install())
@@ -58,6 +62,8 @@ class Service(unittest.TestCase):
         revisions = [3]
 
         def restore(script: str) -> None:
+            # The margin above the member's revision equals one second.
+            time.sleep(max(0, revisions[-1] / 1e6 + 1 - time.time()))
             self.assertIn(RESTORED, host.run(script))
             self.assertEqual(host.get("key"), "a")
             host.run("varvectl snapshot save b.db")
@@ -82,6 +88,8 @@ class Service(unittest.TestCase):
             restore(restore_runbook())
 
         # A restart while the settings change must not archive the abandoned history to the new URL.
+        # A unit from `systemctl edit --full` cannot be masked.
+        host.run("cp /lib/systemd/system/varve.service /etc/systemd/system; systemctl daemon-reload")
         prepare, stop, swap = restore_steps()
         restore(f"""{prepare}{stop}
             install -d -o varve /srv/new; printf '%s\\n' ETCD_ARCHIVE=file:///srv/new ETCD_ARCHIVE_LAG=1s >> {SETTINGS}
@@ -90,12 +98,23 @@ class Service(unittest.TestCase):
         host.wait(f"varveutl archive verify --from file:///srv/new --to-revision {revisions[-1]}")
 
         host.run("varvectl put key new")
-        for fault, cause in [
-            ('cp b.db backup.db; date() { command date -d yesterday "$@"; }', "The clock is behind"),
-            ('sudo() { "$@" && [ "$3" != status ]; }', "Not restored"),
+        member = f"{DATA}/member"
+        for fault, cause, undo in [
+            ('sudo() { "$@" && [ "$3" != status ]; }', "Not restored", ":"),
+            ('sudo() { [ "$2" != daemon-reload ] && "$@"; }', "Restored with", "rm /etc/systemd/system/*/restore.conf"),
+            (f"mount --bind {member}{{,}}", "a link or a mount point", f"umount {member}"),
+            (f"mv {member}{{,2}}; ln -s member2 {member}", "a link or a mount point", f"rm {member}; mv {member}{{2,}}"),
         ]:
             host.fails(f"set +e; {fault}\n{restore_runbook()}", cause)
             self.assertEqual(host.get("key"), "new")
+            host.run(undo)
+
+        # An automatic restore puts the member ahead of the clock. First only the member is ahead, then only the snapshot.
+        late = f'sed -i /ETCD_ARCHIVE/d {SETTINGS}; date() {{ command date -d yesterday "$@"; }}\n'
+        for setup in (":", f"varvectl snapshot save backup.db; systemctl stop varve; rm -r {member}"):
+            before = json.loads(host.run("varvectl put key a -w json"))["header"]["revision"]
+            self.assertIn(RESTORED, host.run(f"{setup}; {late}{restore_runbook()}"))
+            self.assertEqual(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], before + 10**6)
 
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host
