@@ -383,7 +383,8 @@ pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
         }
         // The scans start together, because a compaction between them would make the hashes incomparable.
         let revision = core.store().revision();
-        let theirs = peer_hash(core, voter, revision).map_err(|error| error.to_string());
+        let theirs = peer_hash(core, voter, revision, core.scan_allowance())
+            .map_err(|error| error.to_string());
         if let Ok((own, theirs)) = try_join(hash(core, revision), theirs).await
             && (theirs.hash, theirs.compact_revision) == (own.hash, own.compact_revision)
         {

@@ -110,11 +110,13 @@ pub(crate) async fn initial(core: &Arc<Core>) -> Result<(), StartError> {
         local_member_id = own_id,
         "starting initial corruption check"
     );
+    let began = tokio::time::Instant::now();
     let own = hash(core, 0)
         .await
         .map_err(|e| StartError::Other(format!("{own_id} failed to fetch hash ({e})")))?;
     let mut differ = 0;
-    for (id, answer) in hashes_to_compare(core, &own).await {
+    // Quorum may need this member, so a peer with a hung disk must not hold it up for much longer than its own scan.
+    for (id, answer) in hashes_to_compare(core, &own, began.elapsed()).await {
         let Some(theirs) = answer else { continue };
         if theirs.hash == own.hash {
             continue;
@@ -168,7 +170,7 @@ pub(crate) async fn run_compact_hash(core: Arc<Core>, every: Duration) {
 
 async fn compare(core: &Arc<Core>) -> Result<(), Status> {
     let before = hash(core, 0).await?;
-    let peers = hashes_to_compare(core, &before).await;
+    let peers = hashes_to_compare(core, &before, core.scan_allowance()).await;
     core.linearizable_read().await?;
     let after = hash(core, 0).await?;
     let own = (core.member_id(), &before, &after);
@@ -226,7 +228,7 @@ async fn compare_compactions(core: &Arc<Core>, checked: &mut i64) {
     own.sort_by_key(|hash| std::cmp::Reverse(hash.hash_revision));
     let mut silent = Vec::new();
     for hash in own {
-        let peers = peer_hashes(core, hash.hash_revision, &mut silent).await;
+        let peers = peer_hashes(core, hash.hash_revision, core.scan_allowance(), &mut silent).await;
         if peers.is_empty() {
             continue;
         }
@@ -317,8 +319,8 @@ pub(crate) async fn hash(core: &Arc<Core>, revision: i64) -> Result<HashKv, Stat
 }
 
 /// The peers' hashes at the revision of `own`. Warns if none is comparable, because the check then passes, as in etcd.
-async fn hashes_to_compare(core: &Core, own: &HashKv) -> Vec<PeerHash> {
-    let peers = peer_hashes(core, own.hash_revision, &mut Vec::new()).await;
+async fn hashes_to_compare(core: &Core, own: &HashKv, scan: Duration) -> Vec<PeerHash> {
+    let peers = peer_hashes(core, own.hash_revision, scan, &mut Vec::new()).await;
     let mut answers = peers.iter().filter_map(|(_, answer)| *answer);
     if !peers.is_empty() && !answers.any(|it| it.compact_revision == own.compact_revision) {
         tracing::warn!("no peer returned a comparable hash; the corruption check proves nothing");
@@ -328,14 +330,22 @@ async fn hashes_to_compare(core: &Core, own: &HashKv) -> Vec<PeerHash> {
 
 /// The hashes of all other members. Those that do not respond are added to `silent`, and get no further requests, because
 /// etcd continues a scan after its caller has left.
-async fn peer_hashes(core: &Core, revision: i64, silent: &mut Vec<u64>) -> Vec<PeerHash> {
+async fn peer_hashes(
+    core: &Core,
+    revision: i64,
+    scan: Duration,
+    silent: &mut Vec<u64>,
+) -> Vec<PeerHash> {
     let asked = core.other_members().into_iter().map(|member| {
         let is_silent = silent.contains(&member.id);
         async move {
             if is_silent {
                 return (member.id, None);
             }
-            (member.id, Some(peer_hash(core, &member, revision).await))
+            (
+                member.id,
+                Some(peer_hash(core, &member, revision, scan).await),
+            )
         }
     });
     let mut hashes = Vec::new();
@@ -348,18 +358,20 @@ async fn peer_hashes(core: &Core, revision: i64, silent: &mut Vec<u64>) -> Vec<P
     hashes
 }
 
+/// `scan` is the time that the peer gets beyond the request timeout.
 pub(super) async fn peer_hash(
     core: &Core,
     member: &Member,
     revision: i64,
+    scan: Duration,
 ) -> Result<HashAnswer, PeerError> {
     let timeout = core.config().request_timeout();
     let mut failure = varve_raftnode::PeerError::NoUrls.into();
     for url in &member.peer_urls {
         let answer = async {
-            // A frozen peer must not delay a start for as long as a scan may take.
+            // A frozen peer must not get the time for a scan.
             core.peer_client().get(url, PROBE_PATH, timeout).await?;
-            ask(core, url, revision, timeout).await
+            ask(core, url, revision, timeout + scan).await
         };
         failure = match answer.await {
             Ok(answer) => return Ok(answer),
@@ -375,7 +387,6 @@ pub(super) async fn peer_hash(
     Err(failure)
 }
 
-/// Requests a peer's hash. The time for its scan is added to `timeout`.
 pub(super) async fn ask(
     core: &Core,
     url: &str,
@@ -401,7 +412,7 @@ pub(super) async fn ask(
             url,
             "/members/hashkv",
             (headers, body.into()),
-            timeout + core.scan_allowance(),
+            timeout,
         )
         .await?;
     if answer.status != StatusCode::OK {

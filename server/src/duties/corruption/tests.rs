@@ -82,7 +82,7 @@ mod slow_peers {
     use crate::stepped;
 
     #[test]
-    fn the_initial_check_waits_for_a_scan_of_a_large_database() {
+    fn the_periodic_check_waits_for_a_slow_scan_and_a_start_does_not() {
         let (member, core) = stepped::Member::with_mock_peers();
         let mut theirs = HashAnswer::from(core.store().hash_kv(0).unwrap());
         theirs.hash ^= 1;
@@ -91,9 +91,12 @@ mod slow_peers {
             let scans = u32::from(request.uri().path() == "/members/hashkv");
             Some((scan_time * scans, StatusCode::OK, to_json(&theirs)))
         };
-        let (result, _) = member.run_against(peers, initial(&core));
-        let error = result.unwrap_err().to_string();
-        assert!(error.contains("found data inconsistency"), "{error}");
+        let own = core.store().hash_kv(0).unwrap();
+        let periodic = hashes_to_compare(&core, &own, core.scan_allowance());
+        let (hashes, _) = member.run_against(peers, periodic);
+        assert_eq!(hashes, [(2, Some(theirs)), (3, Some(theirs))]);
+        // Their hashes differ, so it would fail if it waited for them.
+        member.run_against(peers, initial(&core)).0.unwrap();
     }
 
     #[test]
@@ -113,8 +116,8 @@ mod slow_peers {
         };
         let round = async {
             let mut silent = Vec::new();
-            peer_hashes(&core, 9, &mut silent).await;
-            peer_hashes(&core, 5, &mut silent).await
+            peer_hashes(&core, 9, Duration::ZERO, &mut silent).await;
+            peer_hashes(&core, 5, Duration::ZERO, &mut silent).await
         };
         let (hashes, events) = member.run_against(peers, round);
         assert_eq!(hashes, [(2, None), (3, None)]);

@@ -183,7 +183,13 @@ impl Voter {
 }
 
 async fn compare(core: &Core, url: &str, own: HashKv) -> Compared {
-    let theirs = ask(core, url, own.hash_revision, SCAN_TIMEOUT).await;
+    let theirs = ask(
+        core,
+        url,
+        own.hash_revision,
+        SCAN_TIMEOUT + core.scan_allowance(),
+    )
+    .await;
     outcome(own, theirs.map_err(|error| error.to_string())?)
 }
 
