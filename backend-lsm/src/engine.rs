@@ -422,7 +422,13 @@ impl Engine for LsmEngine {
     }
 
     fn compress(&self) -> Result<u64> {
-        self.with_keeper(|keeper| keeper.compress_all(&self.store))
+        let store = &*self.store;
+        let (mut bytes, end) = self.with_keeper(|keeper| keeper.begin_compression(store))?;
+        while let Some(saved) = self.with_keeper(|keeper| keeper.compress_before(store, end))? {
+            bytes = bytes.saturating_sub(saved);
+        }
+        // The background thread may have compressed some of them in between.
+        Ok(bytes.min(store.newest().live_bytes()))
     }
 
     fn checkpoint(&self, to: &Path) -> Result<Checkpoint> {

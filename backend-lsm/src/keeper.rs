@@ -77,7 +77,7 @@ pub(crate) struct Keeper {
     trainer: Trainer,
     /// See [`State::untested_from`].
     untested_from: u32,
-    /// The same for [`Keeper::compress_all`], which accepts smaller savings.
+    /// The same for [`Keeper::compress_before`], which accepts smaller savings.
     unrequested_from: u32,
 }
 

@@ -39,20 +39,24 @@ impl Occasion {
 }
 
 impl Keeper {
-    /// Compresses every log that shrinks. Returns the live bytes, not counting the commits since the call began.
-    pub(crate) fn compress_all(&mut self, store: &Store) -> Result<u64> {
+    /// Seals the open log. Returns the live bytes, and the first log that is not part of them.
+    pub(crate) fn begin_compression(&mut self, store: &Store) -> Result<(u64, u64)> {
         self.finish_job(store)?;
-        let mut bytes = store.newest().live_bytes();
+        let bytes = store.newest().live_bytes();
         self.record_newest(store)?;
-        let end = self.replay_from;
-        while let Some(number) = self.next_untested_log(store, Occasion::Requested)
-            && u64::from(number) < end
-        {
-            bytes = bytes.saturating_sub(self.compress_log(store, number, Occasion::Requested)?);
-            self.unrequested_from = number + 1;
-            self.flush_if_overfull(store)?;
-        }
-        Ok(bytes)
+        Ok((bytes, self.replay_from))
+    }
+
+    /// Compresses the next log before `end`, and returns the bytes saved. `None` if there is no such log.
+    pub(crate) fn compress_before(&mut self, store: &Store, end: u64) -> Result<Option<u64>> {
+        self.finish_job(store)?;
+        let next = self.next_untested_log(store, Occasion::Requested);
+        let Some(number) = next.filter(|number| u64::from(*number) < end) else {
+            return Ok(None);
+        };
+        let saved = self.compress_log(store, number, Occasion::Requested)?;
+        self.unrequested_from = number + 1;
+        Ok(Some(saved))
     }
 
     /// Returns whether there was any work.

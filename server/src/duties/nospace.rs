@@ -87,6 +87,7 @@ struct LastTimes {
     young_history: Timer,
     live_data: Timer,
     reclaim: Timer,
+    compression: Timer,
     compaction: Timer,
     clearing: Timer,
 }
@@ -106,6 +107,10 @@ struct Task<'a> {
 impl Task<'_> {
     async fn step(&mut self) -> Result<(), Status> {
         let core = self.core;
+        // Compressing early keeps writes from waiting for it at the quota.
+        if self.is_above_warning() && self.last.compression.restart_after(RECLAIM_INTERVAL) {
+            core.compress_database().await;
+        }
         let reserve_active = self.report().await;
         let Some(history) = &mut self.history else {
             if reserve_active {
@@ -135,6 +140,10 @@ impl Task<'_> {
         }
     }
 
+    fn is_above_warning(&self) -> bool {
+        self.core.quota_used_bytes() >= self.quota / 5 * 4
+    }
+
     fn is_nearly_full(&self) -> bool {
         self.core.quota_used_bytes() >= self.threshold || self.core.is_reserve_active()
     }
@@ -152,7 +161,7 @@ impl Task<'_> {
         let (used, reserve_active) = (core.quota_used_bytes(), core.is_reserve_active());
         let gauge = &core.metrics().quota().reserve_active;
         gauge.set(i64::from(reserve_active));
-        if used >= self.quota / 5 * 4 && self.last.warning.restart_after(LOG_INTERVAL) {
+        if self.is_above_warning() && self.last.warning.restart_after(LOG_INTERVAL) {
             let growth = tokio::time::timeout(GROWTH_TIMEOUT, core.fastest_growing_prefix()).await;
             let growth = growth.ok().flatten().filter(|(_, rate)| *rate > 0.0);
             tracing::warn!(

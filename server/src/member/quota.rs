@@ -55,6 +55,22 @@ impl Core {
         compressed.await.ok()?.ok()
     }
 
+    /// Whether a write of `cost` bytes stays below `limit`, if necessary after compressing the database.
+    ///
+    /// # Errors
+    /// The compression takes too long, so it is not known whether the database is full.
+    async fn fits_below(&self, limit: u64, cost: u64) -> Result<bool, Status> {
+        let fits = |used: u64| used.saturating_add(cost) < limit;
+        if fits(self.quota_used_bytes()) {
+            return Ok(true);
+        }
+        if self.is_out_of_space() {
+            return Ok(false);
+        }
+        let used = tokio::time::timeout(self.config().request_timeout(), self.compress_database());
+        Ok(used.await.map_err(|_| RpcError::NoSpace)?.is_some_and(fits))
+    }
+
     /// Rejects a write of `cost` bytes that would use the reserve, or that would exceed the quota. The latter raises
     /// the NOSPACE alarm.
     pub(crate) async fn check_quota(&self, cost: u64) -> Result<(), Status> {
@@ -134,19 +150,18 @@ impl Core {
             return self.check_hard_limit(quota, cost).await;
         }
         let _queued = state.committing.lock().await;
-        if !state.try_count(cost, self.free_above_reserve(quota, cost)?) {
+        if !state.try_count(cost, self.free_above_reserve(quota, cost).await?) {
             self.commit_admitted_writes().await;
-            self.free_above_reserve(quota, cost)?;
+            self.free_above_reserve(quota, cost).await?;
             state.uncommitted_bytes.fetch_add(cost, Ordering::Relaxed);
         }
         Ok(())
     }
 
     /// Returns the unused part of the quota, or rejects a write that would use the reserve.
-    fn free_above_reserve(&self, quota: u64, cost: u64) -> Result<u64, Status> {
-        let used = self.quota_used_bytes();
-        if used.saturating_add(cost) < quota - reserve_bytes(quota) {
-            return Ok(quota - used);
+    async fn free_above_reserve(&self, quota: u64, cost: u64) -> Result<u64, Status> {
+        if self.fits_below(quota - reserve_bytes(quota), cost).await? {
+            return Ok(quota.saturating_sub(self.quota_used_bytes()));
         }
         self.quota().rejected_bytes.store(cost, Ordering::Relaxed);
         Err(RpcError::NoSpace.into())
@@ -181,16 +196,8 @@ impl Core {
 
     /// etcd's check.
     async fn check_hard_limit(&self, quota: u64, cost: u64) -> Result<(), Status> {
-        if self.quota_used_bytes().saturating_add(cost) < quota {
+        if self.fits_below(quota, cost).await? {
             return Ok(());
-        }
-        if !self.is_out_of_space() {
-            match tokio::time::timeout(COMMIT_TIMEOUT, self.compress_database()).await {
-                Ok(Some(used)) if used.saturating_add(cost) < quota => return Ok(()),
-                Ok(_) => {}
-                // It is not known yet whether the database is full.
-                Err(_) => return Err(RpcError::NoSpace.into()),
-            }
         }
         // One request raises the alarm. Requests that are rejected meanwhile do not wait for it.
         let raising = &self.quota().raising;

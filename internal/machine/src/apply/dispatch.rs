@@ -18,6 +18,7 @@ use super::state::Applier;
 use super::txn::{self, FlatTxn, HasClient, Op};
 use crate::auth::{Identity, RecordKey};
 use crate::compat_version::CompatVersion;
+use crate::engine_kind::EngineKind;
 
 impl Applier {
     pub(super) fn normal(&mut self, entry: &Entry, data: Bytes) -> Result<(), Fatal> {
@@ -275,8 +276,14 @@ impl Applier {
             return true;
         };
         let sizes = self.parts.store.backend().sizes();
-        let counted = quota::counted_bytes(self.parts.database.kind(), sizes);
-        counted.saturating_add(cost) < limit
+        let engine = self.parts.database.kind();
+        let fits = quota::counted_bytes(engine, sizes).saturating_add(cost) < limit;
+        if !fits && engine == EngineKind::Lsm {
+            // Compression may still make room, so a write that is stored must not be reported as rejected.
+            self.parts.waiters.note_exceeded();
+            return true;
+        }
+        fits
     }
 }
 

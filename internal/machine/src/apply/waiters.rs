@@ -153,6 +153,10 @@ impl Waiters {
                 trace,
             });
         }
+        self.note_exceeded();
+    }
+
+    pub(crate) fn note_exceeded(&self) {
         self.is_exceeded.notify_one();
     }
 

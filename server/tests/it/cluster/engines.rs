@@ -163,11 +163,26 @@ fn an_lsm_member_stays_within_its_quota_whether_it_gets_a_snapshot_or_the_log() 
         add(&mut group, &[0], false, new);
         group.wait_healthy(new);
         for seat in [0, new, 0, new] {
-            // A member rejects writes while it is still compressing.
             group.ctl_at_last(&[seat], &["put", "k", "v"]);
             assert_eq!(group.ctl(&[seat], &["alarm", "list"]), "");
         }
         let output = group.seats[new].output();
         assert_eq!(output.contains("applied snapshot"), gets_snapshot);
+    }
+}
+
+#[test]
+fn lsm_rejects_no_write_that_fits_once_it_is_compressed() {
+    require_varve();
+    for key in ["other", "compact_rev_key"] {
+        let mut group = Group::new(vec![varve("3.6")]).unwrap();
+        group.flags = vec![
+            "--backend=lsm".to_owned(),
+            "--quota-backend-bytes=4194304".to_owned(),
+        ];
+        group.start_all();
+        group.ctl(&[0], &["put", key, "1"]);
+        fill(&group.seats[0].client_url(), "k", 1500, 10_000);
+        assert_eq!(group.ctl(&[0], &["alarm", "list"]), "");
     }
 }
