@@ -199,6 +199,12 @@ impl Store {
         self.core().read_view()
     }
 
+    /// Like [`read`](Self::read), for a read that no client has requested, and that the metrics must not count.
+    #[doc(hidden)]
+    pub fn read_ahead(&self) -> ReadView {
+        self.core().read_view()
+    }
+
     /// Brings the rows of these ranges into the page cache, several at a time. The later read reports any error.
     #[doc(hidden)]
     pub fn prefetch(&self, ranges: &[crate::range::RangeOptions]) {

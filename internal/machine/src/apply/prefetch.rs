@@ -17,7 +17,7 @@ pub fn of_txn(store: &Store, txn: &FlatTxn) -> Vec<RangeOptions> {
     let compares = || txn.levels().iter().flat_map(|level| &level.compare);
     if txn.all_operations().any(|op| of_op(op).is_some())
         && !compares().any(is_slow_compare)
-        && let Ok((_, operations)) = chosen(&store.read(), txn)
+        && let Ok((_, operations)) = chosen(&store.read_ahead(), txn)
     {
         return operations.iter().filter_map(of_op).collect();
     }
@@ -30,7 +30,7 @@ pub fn of_txn(store: &Store, txn: &FlatTxn) -> Vec<RangeOptions> {
 
 /// Loads the rows that a transaction would read if it ran now. It reports any error when it does run.
 pub fn load(store: &Store, txn: &FlatTxn) {
-    if let Ok((_, operations)) = chosen(&store.read(), txn) {
+    if let Ok((_, operations)) = chosen(&store.read_ahead(), txn) {
         store.prefetch(&operations.iter().filter_map(of_op).collect::<Vec<_>>());
     }
 }
