@@ -24,7 +24,7 @@ pub(super) struct OutgoingSnapshots {
     failures: BTreeMap<u64, Failures>,
     /// The log is kept until this tick.
     hold_until: u64,
-    /// Also the longest pause, unless the failed transfer took longer.
+    /// Also the longest pause, because quorum may need the receiver.
     hold_ticks: u64,
 }
 
@@ -64,7 +64,7 @@ impl OutgoingSnapshots {
         let (took, failures) = ((tick - began).max(1), self.failures.entry(to).or_default());
         let pause = failures.count.checked_sub(1).map_or(0, |doublings| {
             let pause = took.saturating_mul(2_u64.saturating_pow(doublings));
-            pause.min(self.hold_ticks.max(took))
+            pause.min(self.hold_ticks)
         });
         *failures = Failures {
             count: failures.count.saturating_add(1),

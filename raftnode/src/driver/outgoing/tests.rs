@@ -40,7 +40,7 @@ fn fail(outgoing: &mut OutgoingSnapshots, tick: &mut u64, took: u64) -> u64 {
 fn failed_transfers_back_off_until_one_succeeds_or_they_stop() {
     let (mut outgoing, mut tick) = (OutgoingSnapshots::new(300), 0);
     let pauses = [50, 50, 50, 50, 50, 1, 2400].map(|took| fail(&mut outgoing, &mut tick, took));
-    assert_eq!(pauses, [0, 50, 100, 200, 300, 32, 2400]);
+    assert_eq!(pauses, [0, 50, 100, 200, 300, 16, 300]);
     tick += 1201;
     assert_eq!(outgoing.due_failures(tick), [0; 0]);
     assert_eq!(
