@@ -36,7 +36,7 @@ pub struct StoreOptions {
     pub publish: Publish,
     /// The minimum number of keys at which a running store writes checkpoints of its index, after
     /// compactions and substantial growth. Crash recovery then reads only newer rows. With large
-    /// values, each 512 bytes count as a key.
+    /// values or a long history, each 512 stored bytes count as a key.
     /// [`close`](crate::Store::close) writes one regardless of this limit. The engine must provide
     /// [a file](varve_backend::Engine::open_index) for them.
     pub hint_from_keys: usize,

@@ -4,10 +4,11 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use varve_backend::estimated_image_bytes;
+
 use super::save;
 use super::state::{BYTES_PER_KEY, Backlog, Current, Role};
 use crate::core::Core;
-use crate::index::Bounds;
 use crate::panic::on_panic;
 
 /// The most that a `Db` replays after a crash, unless checkpoints are larger than that.
@@ -57,10 +58,13 @@ fn is_wanted(core: &Core) -> bool {
         return false;
     }
     let is_small = || {
-        let index = core.writer.lock().index.view();
-        let live_bytes = index.size(Bounds::ALL).map_or(0, |(_, bytes)| bytes);
+        // A scan reads all history, uncompressed.
+        let engine = core.backend.engine();
+        let snapshot = engine.snapshot().ok();
+        let image = snapshot.and_then(|snapshot| estimated_image_bytes(&*snapshot));
+        let stored = image.unwrap_or_else(|| engine.sizes().in_use_bytes);
         let keys = core.writer.lock().index.keys() as u64;
-        let bytes = live_bytes.max(state.backlog().bytes);
+        let bytes = stored.max(state.backlog().bytes);
         keys.max(bytes / BYTES_PER_KEY) < core.options.hint_from_keys as u64
     };
     if state.role == Role::Store && is_small() {

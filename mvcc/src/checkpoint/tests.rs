@@ -380,6 +380,29 @@ fn a_crash_at_any_point_of_a_compaction_leaves_a_usable_checkpoint() {
 }
 
 #[test]
+fn a_store_that_is_mostly_history_keeps_its_checkpoint_during_a_compaction() {
+    let disk = SimFs::new();
+    let store = open_large(&disk, true);
+    for _ in 0..200 {
+        store
+            .write()
+            .put("kk/".into(), vec![7; 1000].into(), 0)
+            .unwrap();
+    }
+    assert!(checkpoint(&store));
+    accept_compaction(&store, "kk/");
+    while store.core().compacted_rows() == 0 {
+        assert!(store.step_compaction().unwrap());
+    }
+    store.backend().force_commit().unwrap();
+    assert!(has_checkpoint(&with_index(
+        &disk,
+        &index_of(&disk),
+        Role::Store
+    )));
+}
+
+#[test]
 fn a_compaction_that_starts_without_a_checkpoint_invalidates_the_old_one() {
     for (role, hides_index) in [(Role::Store, false), (Role::Store, true), (db(0), true)] {
         let (disk, store) = filled(Role::Store, 1);

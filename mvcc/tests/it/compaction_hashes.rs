@@ -189,7 +189,7 @@ fn churn(store: &Store, seed: u64) -> i64 {
 fn a_deferred_hash_equals_the_one_that_the_compaction_would_have_computed() {
     let [eager, deferred] = [(); 2].map(|()| {
         let store = open_on(Arc::new(MemoryEngine::new()), manual_options());
-        (0..600).for_each(|n| _ = put(&store, &format!("k{n}"), &"v".repeat(10_000)));
+        (0..600).for_each(|n| _ = put(&store, &format!("k{n}"), &"v".repeat(16_000)));
         store.backend().force_commit().unwrap();
         store
     });

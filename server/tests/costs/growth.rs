@@ -17,6 +17,8 @@ use crate::store::{VALUE_BYTES, compact, files, filled, io_counter, key, start, 
 const KEYS: usize = (5 << 20) / VALUE_BYTES;
 /// Allows for a deeper tree, and for a late commit that counts toward the next task. It is 4% of the larger store.
 const TOLERANCE_BYTES: u64 = 2 << 20;
+/// Only the larger store is worth checkpoints. Each of the two around a compaction reads the nodes of 64 rows.
+const CHECKPOINT_BYTES: u64 = 2 * 64 * 3 * VALUE_BYTES as u64;
 const SNAPSHOT_COUNT: usize = 50;
 
 struct Reads {
@@ -152,9 +154,12 @@ async fn only_full_copies_read_more_from_a_larger_store() {
         let (small, large) = (run(KEYS).await.unwrap(), run(10 * KEYS).await.unwrap());
         for ((task, small), (_, large)) in small.periodic.into_iter().zip(large.periodic) {
             println!("{engine}, {task}: {small} and {large} bytes");
-            assert!(!grows(small, large), "{engine}, {task}: {small} to {large}");
+            let fixed = CHECKPOINT_BYTES * u64::from(task.contains("checkpoint"));
+            assert!(
+                !grows(small + fixed, large),
+                "{engine}, {task}: {small} to {large}"
+            );
         }
-        // Only the larger store is worth a checkpoint.
         assert!(large.has_checkpointed, "{engine}");
         // This shows that the counter sees the engine's reads.
         let (small, large) = (small.full_hash, large.full_hash);

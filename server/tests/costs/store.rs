@@ -46,8 +46,7 @@ pub(crate) async fn filled(dir: &Path, engine: EngineKind, keys: usize) -> Serve
         .client_url(&url)
         .peer_url(&url)
         .engine(engine)
-        .flag("scrub-rate", 0)
-        .flag("unsafe-no-fsync", true);
+        .flag("scrub-rate", 0);
     let server = start(builder).await;
     let (client, mut random) = (server.client(), fastrand::Rng::with_seed(1));
     for first in (0..keys).step_by(16) {
