@@ -9,12 +9,13 @@
 //! has been found intact. The file is read once, in order, before it is known which pages the tree reaches. Everything
 //! that looks like a node is therefore verified as it passes, and the final walk uses only those results.
 use std::collections::HashMap;
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use bytes::{Buf as _, Bytes};
 use varve_backend::bbolt::{Meta, PageHeader};
-use varve_backend::{Error, Export, Result};
+use varve_backend::{Error, ErrorKind, Export, Result};
 use varve_vfs::File;
 
 use crate::freelist::Run;
@@ -27,6 +28,8 @@ use crate::walk::{PageSet, children, claim};
 const CHUNK_BYTES: usize = 256 << 10;
 /// A stale or corrupt header must not cause a huge read. The final walk reads any larger node again.
 const MAX_CHUNK_BYTES: usize = 64 << 20;
+/// In place of the number of pages of such a node.
+const TOO_LARGE: u16 = u16::MAX;
 
 pub(crate) struct FileExport {
     file: Arc<dyn File>,
@@ -126,9 +129,14 @@ impl FileExport {
         for page in self.chunk.chunks(pages.page_size) {
             let id = self.next_page;
             let header = PageHeader::decode(page).filter(|header| header.id == id);
-            let node = header.and_then(|_| describe(&copy, id).ok());
-            let (len, children) = node.unwrap_or_default();
-            self.node_pages.push(u16::try_from(len).unwrap_or(0));
+            let (len, children) = match header.map(|_| describe(&copy, id)) {
+                Some(Ok((len, children))) => (u16::try_from(len).unwrap_or(TOO_LARGE), children),
+                Some(Err(error)) if matches!(error.kind(), ErrorKind::Invalid { .. }) => {
+                    (TOO_LARGE, Vec::new())
+                }
+                Some(Err(_)) | None => (0, Vec::new()),
+            };
+            self.node_pages.push(len);
             if !children.is_empty() {
                 self.children.insert(id, children);
             }
@@ -143,8 +151,16 @@ impl FileExport {
         while let Some((id, depth)) = todo.pop() {
             let noted = usize::try_from(id).ok();
             let (len, children) = match noted.and_then(|id| self.node_pages.get(id)) {
-                Some(&len @ 1..) => (len.into(), self.children.get(&id).cloned()),
-                _ => describe(pages, id).map(|(len, children)| (len, Some(children)))?,
+                Some(&len @ 1..TOO_LARGE) => (len.into(), self.children.get(&id).cloned()),
+                noted => {
+                    // This also names any corruption.
+                    let (len, children) = describe(pages, id)?;
+                    if noted != Some(&TOO_LARGE) || pages.offset(len) <= CHUNK_BYTES as u64 {
+                        let error = io::Error::other(format!("two reads of page {id} differ"));
+                        return Err(Error::io("export", &self.path, error));
+                    }
+                    (len, Some(children))
+                }
             };
             claim(pages, &mut seen, Run { start: id, len })?;
             if depth >= MAX_DEPTH {

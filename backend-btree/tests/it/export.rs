@@ -83,6 +83,26 @@ fn corruption_withholds_the_end_exactly_if_the_tree_reaches_it() {
     assert!(outcomes[0] > 0 && outcomes[1] > 0, "{outcomes:?}");
 }
 
+#[test]
+fn a_bad_read_fails_the_export_even_if_the_next_one_is_good() {
+    let disk = SimFs::new();
+    let db = BtreeEngine::open_with_checksums(disk.shared(), "/db", BtreeOptions::default());
+    let db = db.unwrap();
+    db.commit(&revisions(0, 10_000, 100)).unwrap();
+    disk.spoil("/db".as_ref(), 20 * 4096 + 3000).unwrap();
+    assert!(!db.check().is_sound());
+    let repair = |sent| {
+        (sent > 30 * 4096)
+            .then(|| disk.repair())
+            .unwrap_or_default()
+    };
+    let error = read_all(&mut *db.export().unwrap(), repair).unwrap_err();
+    assert!(
+        error.to_string().contains("two reads of page 20 differ"),
+        "{error}"
+    );
+}
+
 /// Counts the rows that are read, and may know the size of the bucket `key`.
 #[derive(Debug)]
 struct Counted {
