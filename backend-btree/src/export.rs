@@ -151,7 +151,9 @@ impl FileExport {
         while let Some((id, depth)) = todo.pop() {
             let noted = usize::try_from(id).ok();
             let (len, children) = match noted.and_then(|id| self.node_pages.get(id)) {
-                Some(&len @ 1..TOO_LARGE) => (len.into(), self.children.get(&id).cloned()),
+                Some(&len @ 1..) if len != TOO_LARGE => {
+                    (len.into(), self.children.get(&id).cloned())
+                }
                 noted => {
                     // This also names any corruption.
                     let (len, children) = describe(pages, id)?;

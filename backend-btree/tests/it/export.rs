@@ -92,9 +92,9 @@ fn a_bad_read_fails_the_export_even_if_the_next_one_is_good() {
     disk.spoil("/db".as_ref(), 20 * 4096 + 3000).unwrap();
     assert!(!db.check().is_sound());
     let repair = |sent| {
-        (sent > 30 * 4096)
-            .then(|| disk.repair())
-            .unwrap_or_default()
+        if sent > 30 * 4096 {
+            disk.repair();
+        }
     };
     let error = read_all(&mut *db.export().unwrap(), repair).unwrap_err();
     assert!(
