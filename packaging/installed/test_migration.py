@@ -3,7 +3,7 @@
 import json
 import unittest
 
-from guide import restore_runbook
+from guide import restore_runbook, restore_steps
 from host import Host
 
 SWITCH = "/usr/lib/varve/varve-switch"
@@ -41,6 +41,12 @@ class Migration(unittest.TestCase):
     def roll_back(self) -> None:
         self.host.follow(*SECTION, 1)
         self.assert_served_by("etcd")
+
+    def fail_and_undo(self, command: str) -> None:
+        drop_ins = "grep -r '' /etc/systemd/system/*.service.d | sort"
+        before = self.host.run(drop_ins)
+        self.host.fails(f"{SWITCH} {command}", "was undone")
+        self.assertEqual(self.host.run(drop_ins), before)
 
     def purge_etcd_and_reboot(self) -> None:
         self.host.run("dpkg --purge etcd-server")
@@ -100,9 +106,14 @@ class Migration(unittest.TestCase):
             echo Nice=3 >> /etc/systemd/system/varve.service.d/for-etcd.conf
             systemctl daemon-reload; systemctl enable --now varve""")
         self.assertIn(f"{SWITCH} from-etcd", host.install())
+        host.run("varvectl snapshot save backup.db; chmod 750 /var/lib/etcd/default")
+        host.run(restore_steps()[0].replace("/var/lib/varve", "/var/lib/etcd"))
+        owners = host.run("cd /var/lib/etcd/default; stat -c %U:%a . restored-*/member; rm -r restored-*")
+        self.assertEqual(owners.split(), ["etcd:750", "etcd:700"])
         # The member cannot start in its new directory, so the switch is undone.
         host.drop_in("varve", "read-only", "[Service]\nReadOnlyPaths=-/var/lib/varve/default")
-        host.fails(f"systemctl mask etcd; {SWITCH} from-etcd", "was undone")
+        host.run("systemctl mask etcd")
+        self.fail_and_undo("from-etcd")
         self.assertEqual(host.show("etcd", "LoadState"), "masked")
         self.assertEqual(host.run("ps -o user=,comm= -C etcd,varve | xargs"), "etcd varve")
         host.run("rm /etc/systemd/system/varve.service.d/read-only.conf")
@@ -234,12 +245,24 @@ class Migration(unittest.TestCase):
         # The undo leaves alone what the switch has not moved.
         host.run("mount -t tmpfs volume /var/lib/etcd; mkdir /var/lib/etcd/lost+found")
         host.append("/etc/default/varve", "DAEMON_ARGS=--warning-unary-request-duration=1s")
-        host.fails(f"{SWITCH} to-etcd", "was undone")
+        host.drop_in("etcd", "own", "[Service]\nNice=1")
+        self.fail_and_undo("to-etcd")
         self.assert_served_by("varve")
         host.run("rmdir /var/lib/etcd/lost+found; umount -l /var/lib/etcd; echo DAEMON_ARGS= >> /etc/default/varve")
         self.roll_back()
         self.assertIn("/data", host.show("etcd", "RequiresMountsFor"))
         self.assertGreater(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], 10**15)
+
+        # A failed dependency leaves Result=success, as a canceled start does. Only the failure is undone.
+        host.append("/etc/fstab", "/missing /broken nosuchfs noauto")
+        host.drop_in("varve", "broken", "[Unit]\nRequiresMountsFor=/broken /var/lib/etcd")
+        self.fail_and_undo("from-etcd")
+        self.assert_served_by("etcd")
+        host.run("rm /etc/systemd/system/varve.service.d/broken.conf")
+        cancel = ["[Service]", "Type=oneshot", "ExecStart=systemctl stop --no-block varve"]
+        host.append("/etc/systemd/system/cancel.service", *cancel)
+        host.drop_in("varve", "cancel", "[Unit]\nWants=cancel.service\nAfter=cancel.service")
+        host.fails(f"{SWITCH} from-etcd", "Fix the cause and start it")
 
     def test_the_advice_for_a_volume_leads_to_a_switch(self) -> None:
         host = self.host
@@ -287,7 +310,8 @@ class Migration(unittest.TestCase):
             host.run(f"grep EDITED={broken} /etc/default/{opposite[1]}; ls /var/lib/{opposite[1]}/{broken}")
 
         # Only the start is left, so the new service's settings count.
-        host.fails(f"cp() {{ return 1; }}; export -f cp; {SWITCH} from-etcd", "incomplete")
+        broken = 'cp() { [[ $1 != */etcd.service ]] && command cp "$@"; }; export -f cp'
+        host.fails(f"{broken}; {SWITCH} from-etcd", "incomplete")
         host.append("/etc/default/varve", "EDITED=last")
         self.migrate()
         host.run("grep EDITED=last /etc/default/varve")

@@ -32,6 +32,13 @@ class Service(unittest.TestCase):
             self.assertEqual(host.get("key"), "later")
             self.assertIn(RESTORED, host.run(restore.replace("--backend btree", f"--backend {engine}")))
             self.assertEqual(host.get("key"), engine)
+
+            # The member has the right paths open, but they lead to other files.
+            host.run(f"varvectl put key hidden; systemctl stop varve; cp -a {DATA} /srv/{engine}")
+            host.drop_in("varve", "bind", f"[Service]\nBindPaths=/srv/{engine}:{DATA}")
+            host.fails(restore.replace("--backend btree", f"--backend {engine}"), "Restored with")
+            self.assertEqual(host.get("key"), "hidden")
+            host.run("rm /etc/systemd/system/varve.service.d/bind.conf; systemctl daemon-reload")
         host.reboot()
         host.wait("systemctl is-active varve")
         self.assertEqual(host.get("key"), "lsm")
@@ -86,6 +93,13 @@ class Service(unittest.TestCase):
         for loss in (f"rm -r {DATA}/member; systemctl start varve", f"truncate -s 8192 {DATA}/member/snap/db"):
             host.run(f"systemctl stop varve; {loss}")
             restore(restore_runbook())
+
+        # The service's start would mount this volume over the restored files. The variable would conflict with the flag.
+        host.run(f"systemctl stop varve; mv /var/lib/varve /volume; mkdir /var/lib/varve; : > {SETTINGS}")
+        host.append("/etc/fstab", "/volume /var/lib/varve none bind")
+        host.drop_in("varve", "token", "[Service]\nExecStart=\nExecStart=/usr/bin/varve --initial-cluster-token first")
+        restore(restore_runbook())
+        host.run(f"mountpoint /var/lib/varve; test ! -s {SETTINGS}; rm /etc/systemd/system/varve.service.d/token.conf")
 
         # A restart while the settings change must not archive the abandoned history to the new URL.
         # A unit from `systemctl edit --full` cannot be masked.
