@@ -22,7 +22,7 @@ use crate::core::Core;
 use crate::index::{Extent, Pager};
 use crate::varint;
 
-pub(crate) mod barrier;
+mod barrier;
 mod binding;
 pub(crate) mod erase;
 pub(crate) mod inspect;

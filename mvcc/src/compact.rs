@@ -28,7 +28,7 @@ pub(crate) mod dead;
 pub(crate) mod pacer;
 
 use crate::checkpoint::state::Backlog;
-use crate::checkpoint::{barrier, journal};
+use crate::checkpoint::{journal, keeper};
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
 use crate::hash::compaction::CompactionHasher;
@@ -92,7 +92,7 @@ fn try_step(core: &Core) -> Result<Stepped> {
         let Some(job) = job else {
             drop(running);
             if let Some(next) = next
-                && barrier::lift(core, next.at)?
+                && keeper::lift_barrier(core, next.at)?
             {
                 return try_step(core);
             }

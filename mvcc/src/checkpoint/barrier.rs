@@ -7,12 +7,8 @@
 use parking_lot::Mutex;
 use varve_backend::Guard;
 
-use super::binding::{Binding, mark, random, trailer_of};
-use super::keeper;
+use super::binding::{Binding, mark, random};
 use super::manifest::Manifest;
-use super::state::Role;
-use crate::core::Core;
-use crate::error::Result;
 
 #[derive(Debug, Default)]
 pub(crate) struct Barrier(Mutex<State>);
@@ -58,35 +54,20 @@ impl Barrier {
         }
     }
 
-    pub(crate) fn holds_back(&self, at: i64) -> bool {
-        self.0.lock().limit.is_some_and(|limit| at > limit)
+    /// Returns whether this is the first request for the compaction at `at`.
+    pub(super) fn note_request(&self, at: i64) -> bool {
+        self.0.lock().requested_for.replace(at) != Some(at)
     }
-}
 
-/// Tries to lift the barrier for the compaction at `at`. If this returns false, the background thread is notified later.
-///
-/// A compaction may be needed to free space, so after one failed checkpoint it invalidates the old one instead.
-pub(crate) fn lift(core: &Core, at: i64) -> Result<bool> {
-    let (checkpoints, barrier) = (&core.checkpoints, &core.checkpoints.barrier);
-    if checkpoints.role == Role::Store {
-        if barrier.0.lock().requested_for.replace(at) != Some(at) {
-            checkpoints.request();
-        }
-        if core.options.manual {
-            keeper::keep_if_due(core);
-        } else if keeper::is_pending(core) {
-            return Ok(false);
-        }
-    }
-    let _no_checkpoint_meanwhile = checkpoints.current.lock();
-    if barrier.holds_back(at) {
-        let is_stored = trailer_of(core.backend.engine().snapshot()?.stamp()).is_some();
-        // With the guard, no transaction can set the old trailer again.
-        let mut guard = core.backend.begin();
-        let previous = std::mem::take(&mut *barrier.0.lock());
-        if is_stored || previous.checkpoint.is_some() {
+    /// Lets all compactions start, and invalidates the checkpoint that the engine's stamp may name.
+    pub(super) fn remove(&self, guard: &mut Guard<'_>, has_stored_trailer: bool) {
+        let previous = std::mem::take(&mut *self.0.lock());
+        if has_stored_trailer || previous.checkpoint.is_some() {
             guard.set_stamp_trailer(random());
         }
     }
-    Ok(true)
+
+    pub(crate) fn holds_back(&self, at: i64) -> bool {
+        self.0.lock().limit.is_some_and(|limit| at > limit)
+    }
 }

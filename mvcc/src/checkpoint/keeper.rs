@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 
 use varve_backend::estimated_image_bytes;
 
+use super::binding::trailer_of;
 use super::save;
 use super::state::{BYTES_PER_KEY, Backlog, Current, Role};
 use crate::core::Core;
@@ -115,8 +116,31 @@ fn wake_compaction(core: &Core) {
     }
 }
 
+/// Tries to lift the barrier for the compaction at `at`. If this returns false, the background thread is notified later.
+///
+/// A compaction may be needed to free space, so after one failed checkpoint it invalidates the old one instead.
+pub(crate) fn lift_barrier(core: &Core, at: i64) -> varve_backend::Result<bool> {
+    let (state, barrier) = (&core.checkpoints, &core.checkpoints.barrier);
+    if state.role == Role::Store {
+        if barrier.note_request(at) {
+            state.request();
+        }
+        if core.options.manual {
+            keep_if_due(core);
+        } else if is_pending(core) {
+            return Ok(false);
+        }
+    }
+    let _no_checkpoint_meanwhile = state.current.lock();
+    if barrier.holds_back(at) {
+        let stamp = core.backend.engine().snapshot()?.stamp();
+        barrier.remove(&mut core.backend.begin(), trailer_of(stamp).is_some());
+    }
+    Ok(true)
+}
+
 /// Whether a checkpoint is due or in progress.
-pub(super) fn is_pending(core: &Core) -> bool {
+fn is_pending(core: &Core) -> bool {
     let worker = core.checkpoints.worker.lock();
     worker.is_running || core.checkpoints.is_due()
 }
