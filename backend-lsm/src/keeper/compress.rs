@@ -19,6 +19,8 @@ const MAX_LOG_PERCENT: usize = 66;
 const MAX_REQUESTED_PERCENT: usize = 87;
 /// Under load, smaller records stay as they are, because each lookup would also decompress their neighbors.
 const MIN_BUSY_RECORD_BYTES: u64 = 1 << 10;
+/// A request leaves an open log with this fraction of the store alone, so that frequent ones do not each create a file.
+const NEGLIGIBLE_DIVISOR: u64 = 256;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Occasion {
@@ -39,11 +41,16 @@ impl Occasion {
 }
 
 impl Keeper {
-    /// Seals the open log. Returns the live bytes, and the first log that is not part of them.
+    /// Seals the open log unless it is negligible. Returns the live bytes, and the number of the open log.
     pub(crate) fn begin_compression(&mut self, store: &Store) -> Result<(u64, u64)> {
         self.finish_job(store)?;
         let bytes = store.newest().live_bytes();
-        self.record_newest(store)?;
+        let open_bytes = store.writer.lock().log.as_ref().map_or(0, |log| log.end);
+        if open_bytes > bytes / NEGLIGIBLE_DIVISOR {
+            self.record_newest(store)?;
+        } else {
+            self.record(store)?;
+        }
         Ok((bytes, self.replay_from))
     }
 
@@ -78,8 +85,8 @@ impl Keeper {
             .map(Slot::live_stored_bytes)
             .sum();
         let job = match self.compress(store, old, occasion) {
-            // Each further attempt would fill the disk for a moment.
-            Err(error) if is_shortage(&error) => None,
+            // Each further attempt would fill the disk for a moment. A later request tries again.
+            Err(error) if is_shortage(&error) && occasion != Occasion::Requested => None,
             // Reads, `check` and `scrub` report it. Optional work must not stop all commits after every open.
             Err(error) if error.is_corruption() => None,
             job => job?,

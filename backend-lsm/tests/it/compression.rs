@@ -78,6 +78,29 @@ fn a_request_compresses_what_shrinks_and_rewrites_nothing_else() {
 }
 
 #[test]
+fn a_request_that_meets_a_full_disk_succeeds_later() {
+    let disk = SimFs::new();
+    let db = store(&disk);
+    let before = load(&db, 5000, false);
+    disk.limit_space(Some(disk.used_bytes()));
+    assert!(db.compress().unwrap_err().is_shortage());
+    disk.limit_space(None);
+    assert!(db.compress().unwrap() < before / 10);
+}
+
+#[test]
+fn a_request_after_a_small_commit_writes_nothing() {
+    let disk = SimFs::new();
+    let db = store(&disk);
+    load(&db, 5000, true);
+    db.compress().unwrap();
+    db.commit(&revisions(1000, 1001, 100)).unwrap();
+    let operations = disk.op_count();
+    db.compress().unwrap();
+    assert_eq!(disk.op_count(), operations);
+}
+
+#[test]
 fn a_crash_during_compression_loses_nothing() {
     for op in 0.. {
         let disk = SimFs::new();

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use varve_state::apply::waiters::Held;
 
 use crate::member::core::Core;
-use crate::member::quota::reserve_bytes;
 
 /// The duty.
 pub(crate) async fn run(core: Arc<Core>) {
@@ -25,9 +24,9 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Whether the database is clearly within its quota once it is compressed.
+/// Whether the database is within its quota once it is compressed.
 async fn makes_room(core: &Core) -> bool {
     let quota = core.config().quota_bytes().unwrap_or(u64::MAX);
     let used = core.compress_database().await;
-    used.is_some_and(|used| used < quota - reserve_bytes(quota))
+    used.is_some_and(|used| used < quota)
 }
