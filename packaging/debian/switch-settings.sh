@@ -37,6 +37,12 @@ renamed() { sed -E "$rename_home" <<< "$1"; }
 # Prints the path $1, or its new name if an interrupted switch has moved it.
 current() { if [[ $stage = moving && ! -e $1 ]]; then renamed "$1"; else echo "$1"; fi; }
 
+# Tests by device and inode whether the process $1 has the database in $data open. The lsm engine holds a lock file.
+has_database_open() {
+    grep -qxFf <(find -H "$data/member/snap" '(' -name db -o -name lock ')' -exec stat -L -c %d:%i {} +) \
+        <(stat -L -c %d:%i "/proc/$1/fd"/* 2> /dev/null)
+}
+
 # Sets `paths`, the member's directories `data` and `wal`, and `identity` to the inodes of its state, which a rename preserves.
 locate_member() {
     local pid open state segments
@@ -54,13 +60,14 @@ locate_member() {
         wal=$(current "${wal:-$state/wal}")
         segments=("$wal"/*.wal)
         [ "${#segments[@]}" -gt 0 ] || fail "found no WAL in $wal, which $settings selects. Mount its volume"
-        identity+=" $(stat -L -c %d:%i "$wal")"
+        identity+=" $(stat -L -c %d:%i "$state/snap" "$wal")"
     fi
     # The running member confirms that the settings were read correctly, and have not changed since its start.
     for pid in $(systemctl show -P MainPID etcd varve); do
         open=$(find "/proc/$pid/fd" -lname '*/member/snap/*' -printf %l -quit 2> /dev/null) || true
-        [[ -z $open || ${open%/member/snap/*}/member/snap -ef $data/member/snap ]] ||
-            fail "$settings selects $data, but the running member uses ${open%/member/snap/*}. Correct the settings"
+        [ -z "$open" ] || has_database_open "$pid" ||
+            fail "$settings selects $data, but the running member uses another database, opened in" \
+                "${open%/member/snap/*}. Correct the settings, or unmount a volume that hides it, also in /etc/fstab"
     done
 }
 

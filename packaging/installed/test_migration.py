@@ -48,6 +48,10 @@ class Migration(unittest.TestCase):
         self.host.fails(f"{SWITCH} {command}", "was undone")
         self.assertEqual(self.host.run(drop_ins), before)
 
+    def assert_saved(self, name: str, line: str) -> None:
+        """The output in `log` names a copy of the file, which has this line."""
+        self.host.run(f"sed -n 's|^note: saved the previous .*/{name} as ||p' log | xargs grep -x '{line}'")
+
     def purge_etcd_and_reboot(self) -> None:
         self.host.run("dpkg --purge etcd-server")
         self.assert_served_by("varve")
@@ -71,6 +75,9 @@ class Migration(unittest.TestCase):
             self.assertEqual(host.show("Wants Requires", "MainPID"), before)
             host.wait("systemctl is-active BindsTo")
             self.assertIn("etcd.service", host.show("linked", "Wants"))
+        before = host.show("Requires BindsTo", "MainPID")
+        host.run(f"varvectl snapshot save backup.db\n{restore_runbook()}")
+        self.assertEqual(host.show("Requires BindsTo", "MainPID"), before)
         for kind in ("Wants", "Requires"):
             host.run(f"systemctl stop varve; systemctl restart {kind}")
             self.assert_served_by("varve")
@@ -116,6 +123,10 @@ class Migration(unittest.TestCase):
         self.fail_and_undo("from-etcd")
         self.assertEqual(host.show("etcd", "LoadState"), "masked")
         self.assertEqual(host.run("ps -o user=,comm= -C etcd,varve | xargs"), "etcd varve")
+        host.fails(f"chown() {{ return 1; }}; export -f chown; {SWITCH} from-etcd", "incomplete")
+        host.append("/etc/systemd/system/varve.service.d/for-etcd.conf", "LimitNOFILE=7777")
+        host.fails(f"{SWITCH} from-etcd &> log || {{ cat log; false; }}", "was undone")
+        self.assert_saved("for-etcd.conf", "LimitNOFILE=7777")
         host.run("rm /etc/systemd/system/varve.service.d/read-only.conf")
         host.fails(f"mount --bind /var/lib/etcd{{,}}; {SWITCH} from-etcd", "mask etcd varve;")
         # etcd rejects this flag, so the member returns to the drop-in, and stays on its volume.
@@ -153,9 +164,9 @@ class Migration(unittest.TestCase):
         host.drop_in("varve", "read-only", "[Service]\nReadOnlyPaths=/var/lib/varve/member")
         host.append("/etc/etcd/etcd.yml", "# edited")
         host.fails(f"{SWITCH} from-etcd &> log || {{ cat log; false; }}", "was undone")
-        host.run("grep 'That version is now /etc/etcd/etcd.yml.edited-' log")
+        self.assert_saved("etcd.yml", "# edited")
         self.assert_served_by("etcd")
-        host.run("cmp etcd.yml /etc/etcd/etcd.yml; grep -x '# edited' /etc/etcd/etcd.yml.edited-*")
+        host.run("cmp etcd.yml /etc/etcd/etcd.yml")
         host.run("rm /etc/systemd/system/varve.service.d/read-only.conf")
         for step, unit in [(self.migrate, "varve"), (self.roll_back, "etcd"), (self.migrate, "varve")]:
             step()
@@ -170,6 +181,7 @@ class Migration(unittest.TestCase):
         host.fails(f"{SWITCH} to-etcd", "has not replaced")
         before = host.show("etcd", "MainPID")
         drop_ins, reset = "/etc/systemd/system/etcd.service.d", ": > /etc/default/etcd"
+        fstab, no_fstab = "mkdir -p /blank; echo > /etc/fstab", ": > /etc/fstab"
         for setup, cause, undo in [
             ("mkdir -p /var/lib/varve/default/member", "both", "rm -r /var/lib/varve/default"),
             ("mount --bind /var/lib/etcd{,}", "different volumes", "umount /var/lib/etcd"),
@@ -178,6 +190,22 @@ class Migration(unittest.TestCase):
                 "mount --mkdir -t tmpfs empty /var/lib/varve/default",
                 "/var/lib/varve/default is a mount point",
                 "umount /var/lib/varve/default; rmdir /var/lib/varve/default",
+            ),
+            (f"{fstab} /blank /var/lib/varve none bind", "different volumes", f"umount /var/lib/varve; {no_fstab}"),
+            (
+                f"{fstab} /blank /var/lib/varve/default none bind,noauto",
+                "/var/lib/varve/default is a mount point",
+                f"umount /var/lib/varve/default; rmdir /var/lib/varve/default; {no_fstab}",
+            ),
+            (
+                f"cp -a /var/lib/etcd /stale; {fstab} /stale /var/lib/etcd none bind",
+                "uses another database",
+                f"umount /var/lib/etcd; {no_fstab}",
+            ),
+            (
+                f"{fstab} /blank /my-disk nosuchfs; ln -s /my-disk /w; echo ETCD_WAL_DIR=/w/wal > /etc/default/etcd",
+                "failed to mount /my-disk",
+                f"{reset}; {no_fstab}",
             ),
             ("mount -t tmpfs empty /var/lib/etcd", "found no data", "umount /var/lib/etcd"),
             (f"mkdir {drop_ins}; echo ExecStart= > {drop_ins}/a.conf", "a.conf", f"rm -r {drop_ins}"),
@@ -249,9 +277,20 @@ class Migration(unittest.TestCase):
         self.fail_and_undo("to-etcd")
         self.assert_served_by("varve")
         host.run("rmdir /var/lib/etcd/lost+found; umount -l /var/lib/etcd; echo DAEMON_ARGS= >> /etc/default/varve")
-        self.roll_back()
+        host.drop_in("varve", "from-etcd-own", "[Service]\nNice=2")
+        host.run(f"{SWITCH} to-etcd > log")
+        self.assert_served_by("etcd")
+        self.assert_saved("own.conf", "Nice=1")
         self.assertIn("/data", host.show("etcd", "RequiresMountsFor"))
         self.assertGreater(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], 10**15)
+
+        # The start job succeeds, but the service is skipped, or serves a copy.
+        host.run("cp -a /data/var/lib/etcd /copy; chown -R varve: /copy")
+        for text in ("[Unit]\nConditionPathExists=/missing", "[Service]\nBindPaths=/copy:/data/var/lib/etcd"):
+            host.drop_in("varve", "unproven", text)
+            self.fail_and_undo("from-etcd")
+            self.assert_served_by("etcd")
+            host.run("rm /etc/systemd/system/varve.service.d/unproven.conf")
 
         # A failed dependency leaves Result=success, as a canceled start does. Only the failure is undone.
         host.append("/etc/fstab", "/missing /broken nosuchfs noauto")

@@ -101,6 +101,16 @@ class Service(unittest.TestCase):
         restore(restore_runbook())
         host.run(f"mountpoint /var/lib/varve; test ! -s {SETTINGS}; rm /etc/systemd/system/varve.service.d/token.conf")
 
+        # A link leads to an unmounted volume, and a link on that volume to another one.
+        host.run(f"systemctl stop varve; mv {DATA} /second; mkdir /first; ln -s /mnt/b /first/link")
+        host.run(f"ln -s /mnt/a/link {DATA}; install -d -o varve /mnt/a/link /mnt/b /third")
+        host.append("/etc/fstab", "/first /mnt/a none bind", "/second /mnt/b none bind,noauto", "/third /wal none bind")
+        with_wal = restore_runbook().replace("\nwal=\n", "\nwal=/wal/new\n")
+        restore(f"echo ETCD_WAL_DIR=/wal/new > {SETTINGS}\n{with_wal}")
+        host.run(f"""
+            systemctl stop varve; umount /mnt/a /mnt/b /wal; sed -i '/^.\\(first\\|second\\|third\\) /d' /etc/fstab
+            rm {DATA}; mv /second {DATA}; mv /third/new {DATA}/member/wal; : > {SETTINGS}""")
+
         # A restart while the settings change must not archive the abandoned history to the new URL.
         # A unit from `systemctl edit --full` cannot be masked.
         host.run("cp /lib/systemd/system/varve.service /etc/systemd/system; systemctl daemon-reload")
@@ -115,7 +125,13 @@ class Service(unittest.TestCase):
         member = f"{DATA}/member"
         for fault, cause, undo in [
             ('sudo() { "$@" && [ "$3" != status ]; }', "Not restored", ":"),
-            ('sudo() { [ "$2" != daemon-reload ] && "$@"; }', "Restored with", "rm /etc/systemd/system/*/restore.conf"),
+            ('sudo() { [ "$2" != daemon-reload ] && "$@"; }', "Not restored", ":"),
+            (
+                'sudo() { [[ $2 != daemon-reload || -z $hold ]] && "$@"; }',
+                "Restored with",
+                "rm /etc/systemd/system/*/restore.conf",
+            ),
+            (f"mount --bind {member}/wal{{,}}", "contains a mount point", f"umount {member}/wal"),
             (f"mount --bind {member}{{,}}", "a link or a mount point", f"umount {member}"),
             (f"mv {member}{{,2}}; ln -s member2 {member}", "a link or a mount point", f"rm {member}; mv {member}{{2,}}"),
         ]:
