@@ -71,7 +71,7 @@ impl Store {
     ///
     /// Errors: damage in files that hold still; the system's.
     pub(super) fn open(&self, fs: &DynFs) -> Result<LsmEngine> {
-        let started = Instant::now();
+        let (started, mut previous) = (Instant::now(), None);
         loop {
             let before = self.files()?;
             let total = before.iter().map(|(_, len)| len).sum();
@@ -88,7 +88,9 @@ impl Store {
                 Ok(engine) => return Ok(engine),
                 Err(error) => error,
             };
-            let changes = self.files()? != before;
+            // A commit to a log's preallocated space changes no length, but cannot cause the same error twice.
+            let is_new = previous.replace(error.to_string()) != Some(error.to_string());
+            let changes = is_new || self.files()? != before;
             let patient = self.timeout.is_zero() || started.elapsed() < self.timeout;
             if !changes || !patient {
                 return Err(error.into());
