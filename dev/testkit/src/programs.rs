@@ -30,15 +30,14 @@ fn current(output_dir: &Path, kind: &str, name: &str) -> PathBuf {
     if !checked.contains(&path) {
         let workspace = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
         // File times cannot replace this call: a binary that was linked after an edit can still lack it.
-        build(&workspace, kind, name);
+        build(&workspace, &profile_dir(), kind, name);
         assert!(path.is_file(), "Cargo did not build {}", path.display());
         checked.insert(path.clone());
     }
     path
 }
 
-fn build(workspace: &Path, kind: &str, name: &str) {
-    let dir = profile_dir();
+fn build(workspace: &Path, dir: &Path, kind: &str, name: &str) {
     let mut cargo = Command::new(env!("CARGO"));
     cargo
         .current_dir(workspace)
@@ -60,4 +59,30 @@ fn build(workspace: &Path, kind: &str, name: &str) {
         "failed to build {name}: {}",
         String::from_utf8_lossy(&output.stderr)
     );
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{self, File};
+    use std::time::{Duration, SystemTime};
+
+    use super::*;
+
+    #[test]
+    fn an_edit_is_built_although_the_binary_is_newer() {
+        let dir = tempfile::tempdir().unwrap();
+        let (workspace, output) = (dir.path(), dir.path().join("target/debug"));
+        let manifest = "[package]\nname = 'probe'\nedition = '2024'\n[workspace]";
+        fs::write(workspace.join("Cargo.toml"), manifest).unwrap();
+        fs::create_dir(workspace.join("src")).unwrap();
+        let binary = output.join(format!("probe{EXE_SUFFIX}"));
+        for code in [1, 2] {
+            let source = format!("fn main() {{ std::process::exit({code}) }}");
+            fs::write(workspace.join("src/main.rs"), source).unwrap();
+            build(workspace, &output, "--bin", "probe");
+            assert_eq!(Command::new(&binary).status().unwrap().code(), Some(code));
+            let later = SystemTime::now() + Duration::from_hours(1);
+            File::open(&binary).unwrap().set_modified(later).unwrap();
+        }
+    }
 }

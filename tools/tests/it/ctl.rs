@@ -7,7 +7,7 @@ use std::process::{Command, Output, Stdio};
 use varve_archive::{format_time, unix_ms};
 
 use crate::against_etcd::Etcd;
-use crate::tool::{COMMAND_TIMEOUT, DIAL_TIMEOUT};
+use crate::tool::varvectl;
 
 struct Ctl {
     endpoint: String,
@@ -15,7 +15,7 @@ struct Ctl {
 
 impl Ctl {
     fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_varvectl"));
+        let mut command = varvectl();
         command.args(["--endpoints", &self.endpoint]).args(args);
         command
     }
@@ -26,7 +26,7 @@ impl Ctl {
 
     /// What a command prints that has to go well.
     fn good(&self, args: &[&str]) -> String {
-        let output = self.run(&[&[DIAL_TIMEOUT, COMMAND_TIMEOUT][..], args].concat());
+        let output = self.run(args);
         let errors = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{args:?}: {errors}");
         String::from_utf8(output.stdout).unwrap()
@@ -189,10 +189,8 @@ fn snapshot_save_chooses_a_healthy_endpoint() {
     let dir = tempfile::tempdir().unwrap();
     let save = |file: &str, endpoints: [&str; 2]| {
         let (endpoint, path) = (endpoints.join(","), dir.path().join(file));
-        let timeouts = [DIAL_TIMEOUT, COMMAND_TIMEOUT];
-        let mut command = Ctl { endpoint }.command(&timeouts);
-        let output = command
-            .args(["snapshot", "save"])
+        let output = Ctl { endpoint }
+            .command(&["snapshot", "save"])
             .arg(&path)
             .output()
             .unwrap();

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 use varve_server::{Server, ServerBuilder};
 
-use crate::tool::{COMMAND_TIMEOUT, DIAL_TIMEOUT, Run};
+use crate::tool::{Run, varvectl};
 
 const REPORTS: [&str; 4] = ["load", "space", "slow", "watchers"];
 const HOSTILE_USER: &str = "<b>e\x1b[2J\nv\u{9b}il";
@@ -42,7 +42,7 @@ impl Ctl {
     }
 
     pub(crate) fn command(&self, args: &[&str]) -> Command {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_varvectl"));
+        let mut command = varvectl();
         command.args(&self.0).args(args);
         command
     }
@@ -69,7 +69,7 @@ impl Ctl {
 
     #[track_caller]
     pub(crate) fn good(&self, args: &[&str]) -> String {
-        let run = self.run(&[&[DIAL_TIMEOUT, COMMAND_TIMEOUT][..], args].concat());
+        let run = self.run(args);
         assert_eq!(run.code, Some(0), "{args:?}: {run:?}");
         run.out
     }
@@ -82,10 +82,7 @@ impl Ctl {
 
     #[track_caller]
     fn put(&self, key: &str, bytes: usize) {
-        let run = self.run_with_input(
-            &["put", key, DIAL_TIMEOUT, COMMAND_TIMEOUT],
-            &vec![b'x'; bytes],
-        );
+        let run = self.run_with_input(&["put", key], &vec![b'x'; bytes]);
         assert_eq!(run.code, Some(0), "{run:?}");
     }
 
@@ -405,7 +402,7 @@ fn bad_responses_are_explained() {
         ("200 OK", b"<html>".to_vec(), "failed to parse the response"),
         ("200 OK", vec![b' '; 65 << 20], "exceeds 64 MiB"),
     ] {
-        let run = against_mock(&["load", COMMAND_TIMEOUT], status, body);
+        let run = against_mock(&["load"], status, body);
         assert_eq!((run.code, &*run.out), (Some(1), ""), "{run:?}");
         assert!(run.err.contains(error), "{run:?}");
     }

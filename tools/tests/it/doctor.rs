@@ -10,12 +10,11 @@ use varve_testkit::{
 };
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
-use crate::tool::{COMMAND_TIMEOUT, DIAL_TIMEOUT};
 
 mod login;
 mod tls;
 
-const TOP: [&str; 4] = ["top", "--interval=10ms", DIAL_TIMEOUT, COMMAND_TIMEOUT];
+const TOP: [&str; 2] = ["top", "--interval=10ms"];
 
 fn at(servers: &[Server]) -> Ctl {
     let endpoints: Vec<_> = servers.iter().map(endpoint).collect();
@@ -24,7 +23,7 @@ fn at(servers: &[Server]) -> Ctl {
 
 #[track_caller]
 fn assert_split(ctl: &Ctl, evidence: &str) {
-    let report = ctl.json(&["doctor", COMMAND_TIMEOUT]);
+    let report = ctl.json(&["doctor"]);
     let first = &report["findings"][0];
     let has = |field: &str, text| first[field].as_str().unwrap().contains(text);
     assert!(has("summary", "different clusters"), "{report}");
@@ -58,7 +57,7 @@ fn members_that_were_forced_apart_are_two_clusters() {
     for server in &servers {
         server.wait_ready(TIMEOUT).unwrap();
     }
-    let text = at(&servers).run(&["doctor", COMMAND_TIMEOUT]).out;
+    let text = at(&servers).run(&["doctor"]).out;
     assert!(text.contains("runs on: m"), "{text}");
     assert!(!text.contains("different clusters"), "{text}");
 
@@ -88,7 +87,7 @@ fn one_member_at_two_addresses_is_listed_once_with_its_program() {
     let server = start(builder());
     let port = server.client_addr().unwrap().port();
     let ctl = Ctl::at(&format!("{},localhost:{port}", endpoint(&server)));
-    let report = ctl.json(&["doctor", COMMAND_TIMEOUT]);
+    let report = ctl.json(&["doctor"]);
     let members = report["members"].as_array().unwrap();
     assert_eq!(members.len(), 1, "{report}");
     assert!(!report.to_string().contains("Largest key"), "{report}");
@@ -108,10 +107,9 @@ fn one_member_at_two_addresses_is_listed_once_with_its_program() {
 
 #[test]
 fn the_checklist_is_advice_and_follows_what_clients_do() {
-    const DOCTOR: [&str; 3] = ["doctor", DIAL_TIMEOUT, COMMAND_TIMEOUT];
     let server = start(builder());
     let ctl = Ctl::at(&endpoint(&server));
-    let doctor = || ctl.run(&DOCTOR).out;
+    let doctor = || ctl.run(&["doctor"]).out;
     let text = doctor();
     for area in ["Backups", "Compaction"] {
         let expected = format!("note  {area} could not be confirmed");
@@ -134,12 +132,12 @@ fn the_checklist_is_advice_and_follows_what_clients_do() {
     });
 
     let server = start(builder().flag("auto-compaction-retention", "1h"));
-    let text = Ctl::at(&endpoint(&server)).run(&DOCTOR).out;
+    let text = Ctl::at(&endpoint(&server)).run(&["doctor"]).out;
     assert!(text.contains("ok    Compaction: automatic"), "{text}");
 
     let nanoseconds = builder().flag("auto-compaction-retention", "1h");
     let server = start(nanoseconds.flag("auto-compaction-mode", "revision"));
-    let text = Ctl::at(&endpoint(&server)).run(&DOCTOR).out;
+    let text = Ctl::at(&endpoint(&server)).run(&["doctor"]).out;
     assert!(text.contains("note  Compaction could not be"), "{text}");
 }
 
@@ -210,7 +208,7 @@ fn unreachable_client_urls_are_not_a_lost_quorum() {
     for server in &servers {
         server.wait_ready(TIMEOUT).unwrap();
     }
-    let run = |ctl: Ctl, command| ctl.run(&[command, DIAL_TIMEOUT, COMMAND_TIMEOUT]);
+    let run = |ctl: Ctl, command| ctl.run(&[command]);
     let unchecked = "Member b could not be checked";
     let doctor = run(at(&servers[..1]), "doctor");
     assert!(
@@ -262,7 +260,7 @@ fn a_member_is_found_at_any_of_its_client_urls() {
     for server in &servers {
         server.wait_ready(TIMEOUT).unwrap();
     }
-    let doctor = at(&servers[..1]).run(&["doctor", DIAL_TIMEOUT, COMMAND_TIMEOUT]);
+    let doctor = at(&servers[..1]).run(&["doctor"]);
     assert!(doctor.out.contains("reachable: 3 of 3"), "{doctor:?}");
     assert_eq!(doctor.out.matches(":1 could not be checked").count(), 3);
     // The console's timeouts are fixed.
@@ -352,7 +350,7 @@ fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     for server in &servers {
         server.wait_ready(TIMEOUT).unwrap();
     }
-    let run = |ctl: Ctl| ctl.run(&["doctor", DIAL_TIMEOUT, COMMAND_TIMEOUT]);
+    let run = |ctl: Ctl| ctl.run(&["doctor"]);
     let doctor = run(at(&servers[..1]));
     let mut lines = doctor.out.lines();
     let finding = lines.find(|line| line.contains("Member b could not be checked"));
@@ -362,7 +360,7 @@ fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     );
     let doctor = run(at(&servers));
     assert!(doctor.out.contains("reachable: 2 of 2"), "{doctor:?}");
-    let load = at(&servers).run(&["load", "--cluster", COMMAND_TIMEOUT]);
+    let load = at(&servers).run(&["load", "--cluster"]);
     assert!(format!("{load:?}").contains("leads to member"), "{load:?}");
 }
 
@@ -392,8 +390,7 @@ fn relay(
 
 /// The members in the `watchers` report, in order, and its errors.
 fn reported(endpoints: &[&str], flags: &[&str]) -> (Vec<String>, Value) {
-    let args = ["watchers", DIAL_TIMEOUT, COMMAND_TIMEOUT];
-    let report = Ctl::at(&endpoints.join(",")).json(&[&args, flags].concat());
+    let report = Ctl::at(&endpoints.join(",")).json(&[&["watchers"], flags].concat());
     let members = report["members"].as_array().unwrap().iter();
     let names = members.map(|it| it["member"].as_str().unwrap().to_owned());
     (names.collect(), report["errors"].clone())
@@ -413,7 +410,7 @@ fn reports_reach_every_member_behind_a_load_balancer() {
     // Whichever member is asked for, the first requests go to `a`, and the following ones to either.
     let targets = [a, a].into_iter().chain([a, b, b].into_iter().cycle());
     relay(listener, targets, |_| {});
-    let load = at(&servers[..1]).run(&["load", "--cluster", COMMAND_TIMEOUT]);
+    let load = at(&servers[..1]).run(&["load", "--cluster"]);
     assert_eq!(load.code, Some(0), "{load:?}");
 }
 
@@ -424,7 +421,7 @@ fn a_members_grpc_and_http_urls_count_once() {
     let http = format!("http://{}:{CLIENT_PORT}", loopback_address());
     let member = builder().client_url(&grpc);
     let _server = start(member.flag("listen-client-http-urls", &http));
-    let run = Ctl::at(&format!("{grpc},{http}")).run(&["watchers", COMMAND_TIMEOUT]);
+    let run = Ctl::at(&format!("{grpc},{http}")).run(&["watchers"]);
     assert_eq!(run.code, Some(0), "{run:?}");
     assert!(run.err.contains(&format!("skipped {http}")), "{run:?}");
 }
@@ -522,15 +519,7 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
     let b = builder().name("b").bind().unwrap();
     let (a_peer, b_peer) = (a.peer_url().to_string(), b.peer_url().to_string());
     let ctl = Ctl::at(&endpoint(&a));
-    ctl.good(&[
-        "member",
-        "add",
-        "b",
-        "--learner",
-        "--peer-urls",
-        &b_peer,
-        COMMAND_TIMEOUT,
-    ]);
+    ctl.good(&["member", "add", "b", "--learner", "--peer-urls", &b_peer]);
     let b = b.join(&format!("a={a_peer},b={b_peer}")).unwrap();
     b.wait_ready(TIMEOUT).unwrap();
     wait_for("the client URL of b", || {

@@ -3,7 +3,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::process::Command;
 
-/// The shared deadline as flags of etcdctl and varvectl, for a command that is not expected to time out.
+/// The shared deadline as flags of etcdctl and varvectl. A test of a timeout repeats the flag with its own value.
 pub(crate) const DIAL_TIMEOUT: &str = "--dial-timeout=120s";
 pub(crate) const COMMAND_TIMEOUT: &str = "--command-timeout=120s";
 const _: () = assert!(varve_testkit::TIMEOUT.as_secs() == 120, "update the flags");
@@ -29,6 +29,13 @@ fn binary(tool: &str) -> &'static str {
 /// A command that runs a tool.
 pub(crate) fn command(tool: &str) -> Command {
     Command::new(binary(tool))
+}
+
+/// A command that runs varvectl with the shared deadline.
+pub(crate) fn varvectl() -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_varvectl"));
+    command.args([DIAL_TIMEOUT, COMMAND_TIMEOUT]);
+    command
 }
 
 /// Runs a tool in a directory.

@@ -11,7 +11,7 @@ use varve_client::{Client, Config, Operation as _, put, range_prefix};
 use varve_server::Server;
 
 use crate::against_etcd::Etcd;
-use crate::tool;
+use crate::tool::{self, COMMAND_TIMEOUT, DIAL_TIMEOUT};
 
 const VARVECTL: &str = env!("CARGO_BIN_EXE_varvectl");
 const CONFLICTS: i32 = 6;
@@ -40,7 +40,9 @@ impl Operator {
 
     /// Runs a shell script in which `varvectl` is the binary under test.
     pub(crate) fn shell(&self, script: &str) -> tool::Run {
-        let prelude = r#"varvectl() { "$CTL" "$@"; }; ctl() { "$CTL" --endpoints "$URL" "$@"; }"#;
+        let prelude = format!(
+            r#"varvectl() {{ "$CTL" {DIAL_TIMEOUT} {COMMAND_TIMEOUT} "$@"; }}; ctl() {{ varvectl --endpoints "$URL" "$@"; }}"#
+        );
         let output = Command::new("bash")
             .args(["-ec", &format!("{prelude}; {script}")])
             .envs([("CTL", VARVECTL), ("URL", self.endpoint.as_str())])

@@ -59,7 +59,7 @@ impl ApiServer {
     #[track_caller]
     pub(super) fn await_output(&mut self, line: &str, text: &str) {
         let mut command = self.kubectl(line);
-        command.arg("--request-timeout=20s");
+        command.arg(format!("--request-timeout={}s", TIMEOUT.as_secs()));
         let prints = |_: &Process| {
             let output = command.output().unwrap();
             output.status.success() && String::from_utf8_lossy(&output.stdout).contains(text)

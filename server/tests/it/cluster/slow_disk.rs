@@ -85,8 +85,12 @@ fn a_leader_whose_disk_stands_still_hands_over_and_nothing_is_lost() {
         let new = wait_for("a leader whose disk works", || {
             others.iter().copied().find(|&seat| group.leads(seat))
         });
-        let output = group.seats[old].output();
-        assert!(output.contains("a WAL write has been stalled"), "{output}");
+        // A disk that was slow in an earlier round loses the leadership before the stall is logged.
+        for line in ["disk is slower than", "a WAL write has been stalled"] {
+            wait_for(line, || {
+                group.seats[old].output().contains(line).then_some(())
+            });
+        }
         let working: Vec<String> = others.iter().map(|&seat| urls[seat].clone()).collect();
         traffic.wait_progress(&working);
         assert!(!group.seats[old].has_ended());

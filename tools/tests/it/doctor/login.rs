@@ -1,7 +1,6 @@
 //! `doctor` when the endpoint rejects the password.
 use crate::against_etcd::Etcd;
 use crate::diagnosis::{Ctl, builder, endpoint, start};
-use crate::tool::COMMAND_TIMEOUT;
 
 #[test]
 #[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
@@ -13,7 +12,7 @@ fn a_wrong_password_is_not_accepted_from_another_cluster() {
     let ctl = Ctl::at(&etcd.endpoint());
     ctl.enable_auth("app");
     ctl.good(&["member", "list"]);
-    let run = ctl.run(&["doctor", "--user=root:typo", COMMAND_TIMEOUT]);
+    let run = ctl.run(&["doctor", "--user=root:typo"]);
     assert!(
         run.code == Some(1) && !run.out.contains("is the leader"),
         "{run:?}"

@@ -7,7 +7,6 @@ use varve_testkit::{TIMEOUT, loopback_address};
 
 use super::serve_metrics;
 use crate::diagnosis::{Ctl, builder, endpoint};
-use crate::tool::{COMMAND_TIMEOUT, DIAL_TIMEOUT};
 
 /// The address of a server that rejects every TLS handshake.
 fn reject_handshakes() -> SocketAddr {
@@ -39,7 +38,7 @@ fn a_tls_error_at_a_members_second_url_counts_unless_it_is_shared() {
             server.wait_ready(TIMEOUT).unwrap();
         }
         let ctl = Ctl::at(&format!("http://{}", endpoint(&servers[0])));
-        let text = ctl.run(&["doctor", DIAL_TIMEOUT, COMMAND_TIMEOUT]).out;
+        let text = ctl.run(&["doctor"]).out;
         assert!(text.contains("Member b could not be checked"), "{text}");
         assert_eq!(
             text.contains("a CA that this member trusts"),

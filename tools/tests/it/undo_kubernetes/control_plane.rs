@@ -223,7 +223,7 @@ impl Cluster {
 
     fn script(&self, script: &str) -> String {
         format!(
-            r#"set -o pipefail; cd '{}'; export ETCDCTL_COMMAND_TIMEOUT=2m
+            r#"set -o pipefail; cd '{}'
                kubectl() {{ "$VARVE_KUBERNETES/kubectl" --kubeconfig config --cache-dir cache "$@"; }}; {script}"#,
             self.dir.path().display()
         )
