@@ -1,4 +1,4 @@
-//! Subcommands: `varve preflight`, `varve convert`, `varve health`, `varve gateway`, `varve grpc-proxy` and `varve help`.
+//! Subcommands: `varve preflight`, `varve recover`, `varve convert`, `varve health`, `varve gateway`, `varve grpc-proxy` and `varve help`.
 //!
 //! The first argument selects the subcommand. Without one, the binary starts a member, so etcd command lines work unchanged.
 use std::ffi::OsString;
@@ -11,6 +11,7 @@ mod grpc_proxy;
 mod health;
 mod help;
 mod preflight;
+mod recover;
 
 use clap::CommandFactory as _;
 use varve_settings::hints::runs_as_etcd;
@@ -34,6 +35,7 @@ pub fn run(args: &[OsString]) -> Option<ExitCode> {
             |_: &[OsString]| print_help(&[])
         }
         "preflight" => preflight::run,
+        "recover" => recover::run,
         _ => return None,
     };
     Some(command(args))
@@ -54,6 +56,7 @@ fn print_help(args: &[OsString]) -> ExitCode {
 pub fn command_line() -> clap::Command {
     Config::command_line().subcommands([
         preflight::Args::command().name("preflight"),
+        recover::Args::command().name("recover"),
         convert::Args::command().name("convert"),
         health::Args::command().name("health"),
         gateway::command_line().name("gateway"),

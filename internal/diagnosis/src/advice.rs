@@ -208,6 +208,8 @@ advice! {
             it and start again. Otherwise, move its files aside and repeat the restore, with the same --wal-dir as the server";
         CLEAR_WAL: "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to member/wal, \
             move the data directory aside too, and repeat the restore";
+        FINISH_RECOVERY: "run varve recover again with this member's settings. To keep the old data instead, delete that \
+            directory, but only if it has no file named plan";
         FINISH_STAGED: "run the restore again, or delete tmp.member in the data directory to start empty";
         RESTORED_FOUNDER: "no data has been changed. To use the restored data, stop the other members, start this one again, and \
             let them join with empty directories. To keep the running cluster's data instead, ", say!(replace);

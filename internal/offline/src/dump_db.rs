@@ -17,7 +17,6 @@ mod caveats;
 pub(crate) mod check;
 mod decode;
 mod diff;
-mod digest;
 mod embedded;
 mod file;
 mod foreign;
@@ -43,12 +42,12 @@ mod user;
 mod verdict;
 
 pub use args::Cli;
-pub(crate) use digest::Digest;
 pub(crate) use file::DbFile;
 pub(crate) use hash::hash_kv;
 pub(crate) use keyspace::Latest;
 pub(crate) use summary::Summary;
 pub(crate) use user::User;
+pub(crate) use varve_state::directory::digest::Digest;
 pub(crate) use verdict::Verdict;
 
 use args::Command;

@@ -5,7 +5,7 @@
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod lookup;
-pub mod time;
+pub use varve_settings::time;
 pub mod values;
 
 use std::any::TypeId;

@@ -29,6 +29,8 @@ mod size;
 pub mod sources;
 #[doc(hidden)]
 pub mod syntax;
+#[doc(hidden)]
+pub mod time;
 mod variables;
 mod warning;
 

@@ -1,9 +1,11 @@
 //! The one reader of a data directory, for the server and the offline tools.
 pub mod advice;
 pub mod decision;
+pub mod digest;
 pub mod evidence;
 pub mod layout;
 pub mod locate;
+pub mod packed;
 pub mod plan;
 pub mod read_only;
 pub mod refusal;

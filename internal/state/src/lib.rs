@@ -13,6 +13,8 @@
 pub mod database;
 #[doc(hidden)]
 pub mod directory;
+#[doc(hidden)]
+pub mod disaster;
 mod initial_cluster;
 #[doc(hidden)]
 pub mod log_check;

@@ -348,7 +348,7 @@ fn restage(fs: &DynFs, staged: PathBuf) -> Result<PathBuf, StartError> {
 
 /// Keeps a concurrent restore from deleting this one's staging directory as a leftover. Returns `None` on a file
 /// system that cannot lock directories.
-fn lock(fs: &DynFs, dir: &Path) -> Result<Option<Box<dyn File>>, StartError> {
+pub(crate) fn lock(fs: &DynFs, dir: &Path) -> Result<Option<Box<dyn File>>, StartError> {
     durable::create_dir_all(&**fs, dir, DIR_MODE).map_err(unusable(dir))?;
     let opened = fs.open(dir, OpenOptions::read_only());
     match opened.and_then(|handle| handle.try_lock(LockKind::Flock).map(|()| handle)) {

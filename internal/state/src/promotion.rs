@@ -3,31 +3,26 @@
 //! The result is staged and appears with one rename, so a crash leaves a complete member or none. Its WAL is always in
 //! `member/wal`; a server with `--wal-dir` moves it at the first start.
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use varve_backend::{BackendOptions, copy};
 use varve_machine::StartError;
 use varve_machine::apply::v2_store::has_user_data;
-use varve_mvcc::hash_snapshot;
 use varve_proto::walpb;
 use varve_raftnode::membership::{Member, to_json};
 use varve_syntax::Url;
 use varve_vfs::{DynFs, durable};
 use varve_wal::Wal;
 
-use self::replay::replay;
 use self::report::{Promoted, Recency};
 use self::source::Source;
-use crate::database::Database;
-use crate::directory::layout::{DataDir, PROMOTION_RECEIPT, SNAP, STAGED, unusable};
+use crate::directory::layout::{DataDir, PROMOTION_RECEIPT, STAGED, unusable};
 use crate::initial_cluster::InitialCluster;
 use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
 
-mod replay;
+pub(crate) mod replay;
 pub(crate) mod report;
-mod source;
+pub(crate) mod source;
 
 /// The options of [`Standby::promote`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -121,14 +116,7 @@ impl Standby {
     /// # Errors
     /// The data is corrupt, or a promotion would reject the options.
     pub fn inspect(&self, options: &PromoteOptions) -> Result<Recency, StartError> {
-        let engine = Arc::clone(&self.source.engine);
-        hash_snapshot(&*engine.snapshot()?)?;
-        let never_commit = BackendOptions {
-            batch_limit: usize::MAX,
-            batch_bytes: usize::MAX,
-            ..BackendOptions::manual()
-        };
-        let replayed = replay(&self.source, engine, never_commit, options.committed_only)?;
+        let replayed = self.source.dry_run(options.committed_only)?;
         Ok(plan(options, &replayed.member, replayed.recency, 0)?
             .1
             .source)
@@ -158,22 +146,8 @@ impl Standby {
             ..Changes::default()
         };
         create_with(fs, &place, changes, |member_dir, _| {
-            let database = Database {
-                dir: member_dir.join(SNAP),
-                ..source.database.clone()
-            };
-            let engine = database.open()?;
-            copy(&*source.engine.snapshot()?, &*engine, progress)?;
-            let replayed = replay(
-                source,
-                engine,
-                BackendOptions::manual(),
-                options.committed_only,
-            )?;
-            let backend = replayed.store.backend();
-            backend.force_commit()?;
-            backend.close()?;
-
+            let (database, replayed) =
+                source.copy_to(member_dir, options.committed_only, progress)?;
             let (identity, promoted) = plan(options, &replayed.member, replayed.recency, nonce)?;
             let initial = InitialState {
                 identity,

@@ -12,7 +12,7 @@ use crate::directory::layout::{DB, REPLAY_SCRATCH, unusable};
 
 pub(crate) mod outcome;
 pub(crate) mod rebuild;
-mod replay;
+pub(crate) mod replay;
 
 /// The parameters of [`rewind`].
 #[derive(Debug)]

@@ -8,6 +8,7 @@ Usage: varve [FLAGS]           Run a member, by default on localhost:2379
 
 Commands:
   preflight    Check an etcd member before migration
+  recover      Recover a cluster after quorum loss or total loss
   convert      Change the storage engine of a data directory
   health       Check the member in this container
   gateway      Run a TCP proxy
@@ -27,7 +28,6 @@ Common flags:
   --quota-backend-bytes SIZE        Database size limit (default: 2GiB)
   --archive URL                     Archive writes for point-in-time recovery
   --log-level LEVEL                 Print the full log: debug, info, warn, error
-  --version                         Print the version
 
 Run 'varve --help' for all flags, and 'varve help COMMAND' for a command's.
 Use varvectl for a running cluster, and varveutl for backups and certificates.";

@@ -32,10 +32,12 @@ pub(crate) fn report(
         Depth::Fingerprints
     };
     let scan = LogScan::read(fs, wal, depth)?;
+    let last_index = scan.last_index().max(committed);
     Ok(History {
         anchor: scan.at(commit.min(committed)),
         committed,
-        last_index: scan.last_index().max(committed),
+        last_index,
+        last_term: scan.at(last_index).map_or(0, |last| last.term),
         origin: scan.origin(),
         is_current,
         token: token_hash(token),

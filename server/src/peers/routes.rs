@@ -184,6 +184,9 @@ pub(crate) struct History {
     pub(crate) anchor: Option<Position>,
     pub(crate) committed: u64,
     pub(crate) last_index: u64,
+    /// The term of that entry, or 0 if it is unknown. Varve 0.4 does not report it.
+    #[serde(default)]
+    pub(crate) last_term: u64,
     pub(crate) origin: Origin,
     /// Whether a quorum has just confirmed that this member has all committed entries.
     pub(crate) is_current: bool,

@@ -65,7 +65,7 @@ pub(crate) fn archiver(
 }
 
 /// A random number that differs even between machines that boot from one image with the same clock.
-pub(super) fn nonce() -> Result<u64, StartError> {
+pub(crate) fn nonce() -> Result<u64, StartError> {
     let mut bytes = [0; 8];
     aws_lc_rs::rand::fill(&mut bytes)
         .map_err(|_| StartError::Other("failed to generate a random number".to_owned()))?;

@@ -10,6 +10,7 @@ use varve_vfs::{DynFs, durable};
 
 use crate::clock::millis;
 use crate::error::{ArchiveError, Result};
+use crate::format::position::Position;
 
 /// The file in a restored member's directory that holds its [`Origin`].
 pub(crate) const ORIGIN_FILE: &str = "archive-origin";
@@ -115,9 +116,34 @@ pub struct Parent {
 pub struct Origin {
     pub(crate) lineage: String,
     pub(crate) parent: Parent,
+    /// The IDs of the clusters whose histories the member supersedes, whatever their lineage.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) replaces: Vec<u64>,
 }
 
 impl Origin {
+    /// The origin of a directory that was restored to `position` of `source`, which is not an archive. `nonce` is random.
+    #[doc(hidden)]
+    pub fn outside(source: &str, position: Position, nonce: u64) -> Self {
+        Self {
+            lineage: format!("{nonce:016x}"),
+            parent: Parent {
+                timeline: source.to_owned(),
+                index: position.index,
+                revision: position.revision,
+                restored: true,
+            },
+            replaces: Vec::new(),
+        }
+    }
+
+    /// Also supersedes the histories of these clusters.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn replacing(self, replaces: Vec<u64>) -> Self {
+        Self { replaces, ..self }
+    }
+
     /// Stores this in the restored member's directory, where its archiver will find it.
     pub fn save(&self, fs: &DynFs, member_dir: &Path) -> Result<()> {
         let path = member_dir.join(ORIGIN_FILE);

@@ -344,6 +344,22 @@ impl Chain {
         self.cursor.lock().position
     }
 
+    /// Whether this history's log includes `position`. `None` if the archive lacks the evidence.
+    #[doc(hidden)]
+    pub fn includes(&self, position: Position) -> Result<Option<bool>> {
+        let timelines = &self.history.timelines;
+        if timelines.iter().any(|timeline| timeline.mentions(position)) {
+            return Ok(Some(true));
+        }
+        for timeline in timelines.iter().filter(|_| position.has_fingerprint()) {
+            match timeline.fingerprint_at(&self.repository, position.index)? {
+                UNKNOWN => {}
+                found => return Ok(Some(found == position.fingerprint)),
+            }
+        }
+        Ok(None)
+    }
+
     /// Describes the unreadable objects for which the restore used a substitute.
     pub fn skipped(&self) -> Vec<String> {
         self.cursor
@@ -433,6 +449,7 @@ impl Chain {
                 revision: position.revision,
                 restored: true,
             },
+            replaces: Vec::new(),
         }
     }
 }

@@ -133,9 +133,12 @@ fn discover(
     if is_first && let Some(bytes) = read_local(context, ORIGIN_FILE)? {
         let origin: Origin = manifest::decode(&context.local.member_dir.join(ORIGIN_FILE), &bytes)?;
         let histories = group(&context.repository, timelines)?;
-        let related = histories
-            .iter()
-            .filter(|history| history.has_lineage(&origin.lineage));
+        let is_replaced = |timeline: &Arc<Timeline>| {
+            (timeline.cluster_id()).is_some_and(|id| origin.replaces.contains(&id))
+        };
+        let related = histories.iter().filter(|history| {
+            history.has_lineage(&origin.lineage) || history.leading().any(is_replaced)
+        });
         manifest.supersedes = related.flat_map(History::leading).map(observe).collect();
         if let Some(parent) = predecessors(timelines, &origin.parent.timeline).next() {
             warn_if_key_changed(context, parent);

@@ -19,12 +19,12 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
 use varve_state::EngineKind;
 use varve_state::database::{Database, EngineOptions};
+use varve_state::directory::digest::Digest;
 use varve_state::directory::layout::{self, checksums_of};
 use varve_state::directory::locate::{Kind, Located, locate};
 use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, File, OpenOptions, RealFs};
 
-use super::digest::Digest;
 use super::embedded::{self, Replayed, warn_of_log};
 use super::freeze::freeze;
 use super::store::Store;
@@ -166,7 +166,10 @@ impl DbFile {
             return Ok(Digest::Absent);
         }
         let file = self.open()?;
-        Digest::verify(&*file, &mut Progress::new(self.watched, file.len()?))
+        let mut progress = Progress::new(self.watched, file.len()?);
+        Ok(Digest::verify(&*file, &mut |bytes| {
+            progress.advance(bytes);
+        })?)
     }
 
     /// Whether exactly one of the meta pages is invalid.

@@ -8,7 +8,7 @@ use varve_backend::Snapshot;
 use varve_mvcc::schema;
 use varve_state::directory::layout;
 
-use super::digest::Digest;
+use super::Digest;
 use super::file::{DbFile, Reading};
 use super::foreign::is_foreign;
 use crate::console::Console;

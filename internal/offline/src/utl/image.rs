@@ -34,7 +34,10 @@ pub(super) fn copy_file(
         "snapshot missing hash but --skip-hash-check=false"
     );
     let mut target = Target::create(fs, to)?;
-    let digest = Digest::copy(&*source, progress, &mut |block| target.append(block))?;
+    let digest = Digest::copy(&*source, &mut |block| {
+        progress.advance(block.len() as u64);
+        target.append(block)
+    })?;
     // The check runs while the disk writes the copy.
     std::thread::scope(|scope| {
         let syncing = scope.spawn(|| target.file.sync_data());

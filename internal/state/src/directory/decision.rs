@@ -261,6 +261,8 @@ impl Evidence {
         let plan = self.without_data();
         let asks_first = self.flags.auto_rejoin && !self.peers.is_empty() && !is_unfinished;
         match self.progress.archive {
+            // The restored peer has newer data than the archive can have.
+            _ if matches!(plan, Plan::Join(_)) => plan,
             _ if asks_first && plan != Plan::Start => plan,
             Archived::Unread => Plan::ReadArchive,
             Archived::Own if self.peers.is_empty() && self.flags.restores_archive => {

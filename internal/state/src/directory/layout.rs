@@ -20,6 +20,10 @@ const TOUCH: &str = ".touch";
 pub const MEMBER: &str = "member";
 /// A `member` directory that is being created.
 pub const STAGED: &str = "tmp.member";
+/// The work of a `varve recover` that has not finished. No member starts while it exists.
+pub const RECOVERY: &str = "tmp.recover";
+/// Followed by a number, names the directory with the files that `varve recover` replaced. A separate WAL directory has one too.
+pub const REPLACED_PREFIX: &str = "before-recovery-";
 /// Self-signed certificates.
 pub const FIXTURES: &str = "fixtures";
 /// The state of a v2 proxy.
@@ -111,6 +115,11 @@ impl DataDir {
         self.root.join(STAGED)
     }
 
+    /// See [`RECOVERY`].
+    pub fn recovery(&self) -> PathBuf {
+        self.root.join(RECOVERY)
+    }
+
     /// See [`PROXY`].
     pub fn proxy(&self) -> PathBuf {
         self.root.join(PROXY)
@@ -193,7 +202,8 @@ impl DataDir {
     /// foreign directory is changed.
     pub fn prepare(&self, fs: &DynFs) -> Result<(), StartError> {
         let (names, ours) = (self.identify(fs)?, [MEMBER, FIXTURES]);
-        for name in names.iter().filter(|n| !ours.contains(&n.as_str())) {
+        let is_ours = |name: &str| ours.contains(&name) || name.starts_with(REPLACED_PREFIX);
+        for name in names.iter().filter(|name| !is_ours(name)) {
             tracing::warn!(filename = %name, data_dir = %self.root.display(),
                 "found an unexpected file in the data directory");
         }

@@ -2,32 +2,71 @@
 //!
 //! The commit index on disk lags, so the entries after it have usually been acknowledged to clients. They can also come
 //! from a deposed leader, and the files do not show which. The report therefore names both positions.
+use std::path::Path;
 use std::sync::Arc;
 
-use varve_backend::{Backend, BackendOptions, Engine};
+use varve_backend::{Backend, BackendOptions, Engine, copy};
 use varve_machine::StartError;
 use varve_machine::apply::compat::check_cluster_version;
 use varve_machine::apply::conf_change::{learner_count, promoted};
 use varve_machine::apply::downgrade::Downgrade;
-use varve_mvcc::Store;
+use varve_mvcc::{Store, hash_snapshot};
 use varve_proto::etcdserverpb::AlarmType;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_v2store::Store as V2Store;
 
 use super::report::Recency;
 use super::source::Source;
-use crate::directory::replay::offline::{apply_entries, offline_applier, open_store};
+use crate::database::Database;
+use crate::directory::layout::SNAP;
+use crate::directory::replay::offline::{
+    apply_entries, offline_applier, open_store, without_commits,
+};
 
-pub(super) struct Replayed {
-    pub(super) store: Store,
-    pub(super) v2: V2Store,
+pub(crate) struct Replayed {
+    store: Store,
+    pub(crate) v2: V2Store,
     /// The standby as its cluster lists it. It is empty if the standby was removed.
     pub(super) member: Member,
-    pub(super) recency: Recency,
+    pub(crate) cluster: Cluster,
+    pub(crate) recency: Recency,
+}
+
+impl Source {
+    /// Verifies every row and replays the WAL in memory.
+    pub(crate) fn dry_run(&self, committed_only: bool) -> Result<Replayed, StartError> {
+        hash_snapshot(&*self.engine.snapshot()?)?;
+        replay(
+            self,
+            Arc::clone(&self.engine),
+            without_commits(),
+            committed_only,
+        )
+    }
+
+    /// Creates the database of `member_dir` from the standby's, and replays the WAL on it.
+    pub(crate) fn copy_to(
+        &self,
+        member_dir: &Path,
+        committed_only: bool,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<(Database, Replayed), StartError> {
+        let database = Database {
+            dir: member_dir.join(SNAP),
+            ..self.database.clone()
+        };
+        let engine = database.open()?;
+        copy(&*self.engine.snapshot()?, &*engine, progress)?;
+        let replayed = replay(self, engine, BackendOptions::manual(), committed_only)?;
+        let backend = replayed.store.backend();
+        backend.force_commit()?;
+        backend.close()?;
+        Ok((database, replayed))
+    }
 }
 
 /// `engine` must have the contents of the source's. All work happens on the calling thread.
-pub(super) fn replay(
+fn replay(
     source: &Source,
     engine: Arc<dyn Engine>,
     backend: BackendOptions,
@@ -103,6 +142,7 @@ pub(super) fn replay(
         store,
         v2,
         member: member.unwrap_or_default(),
+        cluster: cluster.clone(),
         recency,
     })
 }

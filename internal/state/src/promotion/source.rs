@@ -15,10 +15,10 @@ use crate::directory::layout::{DataDir, unusable};
 use crate::directory::plan::{Plan, check_pages};
 
 #[derive(Debug)]
-pub(super) struct Source {
-    pub(super) database: Database,
+pub(crate) struct Source {
+    pub(crate) database: Database,
     /// The member's database, or a newer one that it had received but not installed.
-    pub(super) engine: Arc<dyn Engine>,
+    pub(crate) engine: Arc<dyn Engine>,
     pub(super) cluster_id: u64,
     pub(super) member_id: u64,
     /// The index and term of the last entry in `engine`.
@@ -35,7 +35,7 @@ pub(super) struct Source {
 }
 
 impl Source {
-    pub(super) fn open(fs: &DynFs, dir: &DataDir, lock_wait: Duration) -> Result<Self, StartError> {
+    pub(crate) fn open(fs: &DynFs, dir: &DataDir, lock_wait: Duration) -> Result<Self, StartError> {
         fs.metadata(&dir.snap).map_err(unusable(&dir.snap))?;
         let mut options = EngineOptions::default();
         (options.btree.lock_wait, options.lsm.lock_wait) = (lock_wait, lock_wait);

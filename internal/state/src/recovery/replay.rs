@@ -79,7 +79,7 @@ pub(super) fn replay(
     })
 }
 
-pub(super) fn apply_chain(
+pub(crate) fn apply_chain(
     applier: &mut Applier,
     chain: &mut Chain,
     base: &mut Base,
@@ -178,7 +178,7 @@ fn compare_hashes(
 
 /// Opens the state machine of the archived member, with its original membership: conf changes advance the v2 index.
 /// Without a base, the state is empty.
-pub(super) fn open(
+pub(crate) fn open(
     fs: &DynFs,
     dir: &Path,
     base: Option<&Base>,

@@ -12,6 +12,7 @@ use varve_state::directory::evidence::{
 use super::Repair;
 use crate::peers::routes::{Early, Starting};
 use crate::seeded::RecoveryBug;
+use crate::start::advice;
 use crate::start::lost::Timelines;
 
 /// Restarts and repairs in a row after which a member that never became ready exits.
@@ -95,6 +96,14 @@ impl Repair<'_> {
         cause: Option<StartError>,
         failures: u32,
     ) -> Result<Option<Case>, StartError> {
+        let recovery = self.dir.recovery();
+        if self.fs.exists(&recovery).unwrap_or(false) {
+            let what = format!(
+                "`varve recover` is running or was interrupted, because {} exists",
+                recovery.display()
+            );
+            return Err(StartError::unrecovered(None, what, advice::FINISH_RECOVERY));
+        }
         let (config, volumes, has_wal) = (self.config, self.volumes(), self.has_wal()?);
         let (journal, database) = (self.journal()?, self.database()?);
         if journal.is_corrupt {

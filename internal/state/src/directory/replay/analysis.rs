@@ -100,6 +100,11 @@ impl Inputs<'_> {
         }
     }
 
+    /// Fails unless the WAL is proven to continue the backup. Changes neither.
+    pub(crate) fn prove(&self) -> Result<(), Error> {
+        self.verify().map(drop)
+    }
+
     /// Compares the WAL with the databases, and changes neither.
     pub(super) fn verify(&self) -> Result<Findings, Error> {
         self.cover(&mut Recorder::default(), false)

@@ -131,7 +131,7 @@ impl Log {
     }
 
     /// The entries after `after` and up to `last` that were not overwritten.
-    pub(super) fn between(
+    pub(crate) fn between(
         &self,
         after: u64,
         last: u64,

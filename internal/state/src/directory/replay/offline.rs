@@ -3,7 +3,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::RwLock;
-use varve_backend::Backend;
+use varve_backend::{Backend, BackendOptions};
 use varve_machine::CompatVersion;
 use varve_machine::Seeded;
 use varve_machine::StartError;
@@ -43,6 +43,15 @@ pub(crate) fn apply_entries(applier: &mut Applier, entries: &[Entry]) -> Result<
             StartError::Other(format!("failed to apply entry {}: {error}", entry.index))
         })
     })
+}
+
+/// The options of a backend that keeps all changes in memory, so that its engine may be read-only.
+pub(crate) fn without_commits() -> BackendOptions {
+    BackendOptions {
+        batch_limit: usize::MAX,
+        batch_bytes: usize::MAX,
+        ..BackendOptions::manual()
+    }
 }
 
 /// With `manual`, the store has no thread, and the caller runs its compactions, which record no hashes.

@@ -58,8 +58,7 @@ impl RollForward<'_> {
         };
         create_with(fs, place, changes, |_, path| {
             fill(path)?;
-            let backup = Stored::new(open_backend(fs, path)?, Role::Backup)?;
-            let mut rolled = self.replay(&backup)?;
+            let mut rolled = self.apply_to(fs, path)?;
             rolled.cluster_id = identity.cluster_id_at(rolled.position, self.revision_bump);
             let initial = InitialState {
                 identity: identity.clone(),
@@ -70,6 +69,11 @@ impl RollForward<'_> {
             };
             Ok((initial, rolled))
         })
+    }
+
+    /// Applies the entries to the B+tree file at `path`, which holds the backup.
+    pub(crate) fn apply_to(&mut self, fs: &DynFs, path: &Path) -> Result<RolledForward, Error> {
+        self.replay(&Stored::new(open_backend(fs, path)?, Role::Backup)?)
     }
 
     fn replay(&mut self, backup: &Stored) -> Result<RolledForward, Error> {

@@ -48,11 +48,17 @@ impl Scratch {
         open_backend(&self.fs, &self.new_path())
     }
 
-    pub(super) fn spool(&self) -> Result<Spool, Error> {
+    /// An empty file, and the path that it had.
+    pub(crate) fn file(&self) -> Result<(Box<dyn File>, PathBuf), Error> {
         let path = self.new_path();
         let file = self.fs.open(&path, OpenOptions::create());
+        Ok((file.map_err(unusable(&path))?, path))
+    }
+
+    pub(super) fn spool(&self) -> Result<Spool, Error> {
+        let (file, path) = self.file()?;
         Ok(Spool {
-            file: file.map_err(unusable(&path))?,
+            file,
             path,
             buffer: Vec::new(),
             written: 0,

@@ -78,7 +78,7 @@ impl Stored {
         Self::new(backend, role).map_err(|error| role.unreadable(&error))
     }
 
-    pub(super) fn new(backend: Backend, role: Role) -> Result<Self, Error> {
+    pub(crate) fn new(backend: Backend, role: Role) -> Result<Self, Error> {
         let view = backend.view();
         let compacted = schema::scheduled_compaction(&view)?
             .max(schema::finished_compaction(&view)?)

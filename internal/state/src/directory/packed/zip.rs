@@ -81,14 +81,14 @@ impl Entry {
     }
 
     /// Decompresses `input`, which is at the entry's data. The last read fails if the checksum is wrong.
-    pub(super) fn reader(self, input: impl BufRead + 'static) -> io::Result<impl Read> {
+    pub(super) fn reader<'a>(self, input: impl BufRead + 'a) -> io::Result<impl Read + 'a> {
         let input = input.take(self.compressed_bytes);
         let unsupported = |what: &str| {
             io::Error::other(format!(
                 "the zip archive {what}; extract the snapshot with unzip"
             ))
         };
-        let content: Box<dyn Read> = match self.method {
+        let content: Box<dyn Read + 'a> = match self.method {
             _ if self.is_encrypted => return Err(unsupported("is encrypted")),
             STORED => Box::new(input),
             DEFLATED => Box::new(DeflateDecoder::new(input)),
@@ -103,14 +103,14 @@ impl Entry {
     }
 }
 
-struct Verified {
-    content: Box<dyn Read>,
+struct Verified<'a> {
+    content: Box<dyn Read + 'a>,
     entry: Entry,
     crc: Crc,
     bytes: u64,
 }
 
-impl Read for Verified {
+impl Read for Verified<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let read = self.content.read(buffer)?;
         self.crc.update(&buffer[..read]);

@@ -1,10 +1,8 @@
 //! The SHA-256 digest that `snapshot save` appends to a database.
-use anyhow::Result;
+use std::io;
+
 use sha2::{Digest as _, Sha256};
 use varve_vfs::File;
-
-use crate::console::Progress;
-use crate::go_text::hex;
 
 /// A database's length is a multiple of this.
 const SECTOR_BYTES: u64 = 512;
@@ -12,7 +10,7 @@ const DIGEST_BYTES: u64 = 32;
 const BLOCK_BYTES: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Digest {
+pub enum Digest {
     /// The file has the length of a plain database.
     Absent,
     /// The file has the length of neither a database nor a snapshot.
@@ -27,24 +25,26 @@ pub(crate) enum Digest {
 }
 
 impl Digest {
-    pub(crate) fn is_in_file_of(file_bytes: u64) -> bool {
+    pub fn is_in_file_of(file_bytes: u64) -> bool {
         file_bytes % SECTOR_BYTES == DIGEST_BYTES
     }
 
-    /// Reads the file only if it has a digest.
-    pub(super) fn verify(file: &dyn File, progress: &mut Progress) -> Result<Self> {
+    /// Reads the file only if it has a digest. `progress` receives the size of each block.
+    pub fn verify(file: &dyn File, progress: &mut dyn FnMut(u64)) -> io::Result<Self> {
         match file.len()? {
-            len if Self::is_in_file_of(len) => Self::copy(file, progress, &mut |_| Ok(())),
+            len if Self::is_in_file_of(len) => Self::copy(file, &mut |block| {
+                progress(block.len() as u64);
+                Ok(())
+            }),
             len => Ok(Self::missing(len)),
         }
     }
 
     /// Passes the file without its digest to `write`, and verifies those same bytes.
-    pub(crate) fn copy(
+    pub fn copy<E: From<io::Error>>(
         file: &dyn File,
-        progress: &mut Progress,
-        write: &mut dyn FnMut(&[u8]) -> Result<()>,
-    ) -> Result<Self> {
+        write: &mut dyn FnMut(&[u8]) -> Result<(), E>,
+    ) -> Result<Self, E> {
         let len = file.len()?;
         let mut hasher = Self::is_in_file_of(len).then(Sha256::new);
         let end = len - hasher.as_ref().map_or(0, |_| DIGEST_BYTES);
@@ -57,13 +57,19 @@ impl Digest {
                 hasher.update(&*block);
             }
             write(block)?;
-            progress.advance(block.len() as u64);
         }
         let Some(hasher) = hasher else {
             return Ok(Self::missing(len));
         };
         let mut stored = [0; 32];
         file.read_exact_at(&mut stored, end)?;
+        let hex = |bytes: &[u8]| {
+            bytes
+                .iter()
+                .map(|byte| format!("{byte:02x}"))
+                .collect::<Vec<_>>()
+                .concat()
+        };
         let (stored, found) = (hex(&stored), hex(&hasher.finalize()));
         if stored == found {
             return Ok(Self::Good);
@@ -80,7 +86,7 @@ impl Digest {
     }
 
     /// Whether the digest matches; `None` if there is none.
-    pub(super) fn matches(&self) -> Option<bool> {
+    pub fn matches(&self) -> Option<bool> {
         match self {
             Self::Good => Some(true),
             Self::Mismatch { .. } => Some(false),

@@ -2,8 +2,7 @@
 use std::time::Duration;
 
 use chrono::{DateTime, NaiveDate, NaiveDateTime};
-
-use super::values::duration;
+use varve_syntax::parse_go_duration as duration;
 
 const LAYOUTS: [&str; 2] = ["%Y-%m-%d %H:%M:%S%.f", "%Y-%m-%d %H:%M"];
 

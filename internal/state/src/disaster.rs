@@ -1,0 +1,290 @@
+//! Creates a new cluster from the best data that a disaster has left (`docs/adr/0028-one-recovery-command.md`).
+//!
+//! 1. [`Survey::read`] examines each [`Source`], and combines databases with the WALs that provably continue them.
+//! 2. [`Survey::choose`] picks one of those candidates with the pure function in `choice`.
+//! 3. [`Chosen::build`] creates a member from it, which a [`Swap`] puts in the place of the old one.
+//!
+//! The source decides the data, and nothing else. No source is written to.
+mod build;
+mod candidate;
+mod choice;
+mod source;
+mod swap;
+
+use std::path::Path;
+
+use varve_archive::{Keys, Position, Target};
+use varve_raftnode::membership::Cluster;
+use varve_vfs::DynFs;
+
+pub use self::build::{Built, NewCluster, Revision};
+use self::candidate::{Candidate, Method};
+use self::choice::{Facts, Relation, Stop};
+pub use self::source::Source;
+pub use self::swap::{Record, Swap};
+use crate::directory::advice::absolute;
+use crate::directory::layout::DataDir;
+use crate::directory::replay::Scratch;
+use crate::directory::shell;
+
+/// What the operator has asked for.
+#[derive(Debug)]
+pub struct Request {
+    pub fs: DynFs,
+    /// The member's directories.
+    pub dir: DataDir,
+    /// The URL of its archive.
+    pub archive: Option<String>,
+    pub keys: Option<Keys>,
+    /// Further paths and archive URLs.
+    pub sources: Vec<String>,
+    /// If any are given, only these sources supply data. The others still count for the revision.
+    pub only: Vec<String>,
+    /// Another target than the latest state needs an archive.
+    pub target: Target,
+    pub timeline: Option<String>,
+    pub scratch: Scratch,
+}
+
+/// Everything that the sources hold. Their databases stay locked until it is dropped.
+#[derive(Debug)]
+pub struct Survey<'a> {
+    request: &'a Request,
+    /// The member's own directory comes first.
+    pub sources: Vec<Source>,
+    candidates: Vec<Candidate>,
+}
+
+/// The data that a recovery uses.
+#[derive(Clone, Copy, Debug)]
+pub struct Chosen<'a> {
+    survey: &'a Survey<'a>,
+    candidate: &'a Candidate,
+}
+
+impl Request {
+    /// Whether the operator has chosen the data, so that later writes elsewhere are no reason to stop.
+    pub fn is_deliberate(&self) -> bool {
+        !self.only.is_empty() || self.wants_archive()
+    }
+
+    fn wants_archive(&self) -> bool {
+        self.target != Target::Latest || self.timeline.is_some()
+    }
+}
+
+pub fn is_url(source: &str) -> bool {
+    source.contains("://")
+}
+
+/// Whether two names lead to one source.
+fn is_same(a: &str, b: &str) -> bool {
+    let resolve = |name: &str| {
+        let path = Path::new(name.strip_prefix("file://").unwrap_or(name));
+        path.canonicalize().unwrap_or_else(|_| absolute(path))
+    };
+    resolve(a) == resolve(b)
+}
+
+impl<'a> Survey<'a> {
+    /// Reads every source completely, except for an archive's base snapshot.
+    pub fn read(request: &'a Request) -> Self {
+        let mut sources = vec![Source::of_member(request)];
+        for name in (request.archive.iter().chain(&request.sources)).chain(&request.only) {
+            if !sources.iter().any(|known| is_same(&known.name, name)) {
+                sources.push(Source::named(request, name));
+            }
+        }
+        for source in &mut sources {
+            source.is_allowed = if request.only.is_empty() {
+                !request.wants_archive() || is_url(&source.name)
+            } else {
+                request.only.iter().any(|name| is_same(&source.name, name))
+            };
+        }
+        let candidates = candidate::form(request, &mut sources);
+        Self {
+            request,
+            sources,
+            candidates,
+        }
+    }
+
+    /// The membership in the member's own files.
+    pub fn own_members(&self) -> Option<&Cluster> {
+        self.sources[0].members()
+    }
+
+    /// Returns the reason for the operator if no data can be chosen.
+    pub fn choose(&self) -> Result<Chosen<'_>, String> {
+        let (request, sources) = (self.request, &self.sources[..]);
+        let mut allowed = sources.iter().filter(|source| source.is_allowed).peekable();
+        if request.wants_archive()
+            && (allowed.peek().is_none() || allowed.any(|it| !is_url(&it.name)))
+        {
+            return Err("--to-time, --to-revision and --timeline need an archive as the only source. To return to a snapshot, pass --use FILE".to_owned());
+        }
+        if let Some(source) = sources.iter().find(|it| it.is_allowed && it.is_unreadable) {
+            return Err(format!(
+                "failed to read {}, which may have the latest writes. Fix the cause, or go without it: pass --use SOURCE for each of the others",
+                source.name
+            ));
+        }
+        let facts = self.candidates.iter().map(|candidate| Facts {
+            end: candidate.end,
+            is_usable: candidate.method != Method::Unusable,
+            is_superseded: self.is_superseded(candidate),
+            is_doubtful: candidate.doubt.is_some(),
+        });
+        let facts: Vec<_> = facts.collect();
+        let relation =
+            |a: usize, b: usize| self.candidates[a].relation(&self.candidates[b], sources);
+        let name = |at: usize| self.candidates[at].describe(sources);
+        let option = |at: usize| {
+            let names = self.candidates[at]
+                .sources()
+                .map(|at| sources[at].name.as_bytes());
+            shell::flags(names.map(|name| ("use", Some(shell::word(name)))))
+        };
+        match choice::choose(&facts, relation, request.is_deliberate()) {
+            Ok(at) => Ok(Chosen {
+                survey: self,
+                candidate: &self.candidates[at],
+            }),
+            Err(Stop::NoData) => Err(
+                "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member that has data, \
+                 or add a snapshot, a copy of a data directory or an archive URL as an argument. `varveutl salvage` creates a snapshot \
+                 from a corrupt database"
+                    .to_owned(),
+            ),
+            Err(Stop::Superseded(at)) => Err(format!(
+                "a later recovery or restore has abandoned the history of {}. To return to it, pass {}",
+                name(at),
+                option(at)
+            )),
+            Err(Stop::Doubtful(at)) => Err(format!(
+                "the latest data is {}, but {}. To accept it, pass {}",
+                name(at),
+                self.candidates[at].doubt.as_deref().unwrap_or_default(),
+                option(at)
+            )),
+            Err(Stop::Conflict(best, other, relation)) => {
+                let (a, b) = (name(best), name(other));
+                let conflict = match relation {
+                    Relation::Unknown => format!("nothing proves that {a} includes {b}"),
+                    _ => format!("{a} and {b} belong to different histories"),
+                };
+                let alternative = if facts[other].is_usable {
+                    format!(", or else {}", option(other))
+                } else {
+                    String::new()
+                };
+                Err(format!("{conflict}. To choose, pass {}{alternative}", option(best)))
+            }
+        }
+    }
+
+    /// Whether an archive shows that a restore has replaced the candidate's cluster.
+    fn is_superseded(&self, candidate: &Candidate) -> bool {
+        let archives = || self.sources.iter().filter_map(|it| it.histories.as_ref());
+        candidate.cluster_id(&self.sources).is_some_and(|id| {
+            archives().any(|it| it.superseded.contains(&id))
+                && !archives().any(|it| it.current.contains(&id))
+        })
+    }
+
+    /// No source has a higher revision. Each entry creates at most one.
+    pub fn highest_revision(&self) -> i64 {
+        let own = self.sources.iter().map(Source::highest_revision);
+        let combined = self.candidates.iter().map(|it| it.highest_revision);
+        own.chain(combined).fold(1, i64::max)
+    }
+}
+
+impl Chosen<'_> {
+    pub fn describe(&self) -> String {
+        self.candidate.describe(&self.survey.sources)
+    }
+
+    /// The term and the index of the last entry.
+    pub fn end(&self) -> (u64, u64) {
+        self.candidate.end
+    }
+
+    /// The last entry that is known to be committed.
+    pub fn committed(&self) -> Position {
+        self.candidate.committed
+    }
+
+    pub fn cluster_id(&self) -> Option<u64> {
+        self.candidate.cluster_id(&self.survey.sources)
+    }
+
+    /// Whether the data is proven to be from another log than the committed `position`.
+    pub fn contradicts(&self, position: Position) -> bool {
+        self.candidate.includes(position, &self.survey.sources) == Some(false)
+    }
+
+    /// The old cluster's members, unless only an archive has them.
+    pub fn members(&self) -> Option<&Cluster> {
+        self.base().members()
+    }
+
+    /// The approximate size of the data.
+    pub fn bytes(&self) -> u64 {
+        self.base().bytes
+    }
+
+    fn base(&self) -> &Source {
+        &self.survey.sources[self.candidate.base]
+    }
+
+    /// What the operator gives up or should know, apart from the writes that no source has.
+    pub fn notes(&self) -> Vec<String> {
+        let (candidate, sources) = (self.candidate, &self.survey.sources[..]);
+        let (committed, (_, end)) = (candidate.committed.index, candidate.end);
+        let mut notes = Vec::new();
+        if end > committed {
+            notes.push(format!(
+                "Entries {} to {end} are not known to be committed. They are kept, because clients may have seen them.",
+                committed + 1
+            ));
+        }
+        for (at, source) in sources.iter().enumerate() {
+            let is_included = |last| candidate.includes(last, sources) == Some(true);
+            let mut ends = source.ends().peekable();
+            if ends.peek().is_none() || ends.all(is_included) {
+                continue;
+            }
+            let mut own = self
+                .survey
+                .candidates
+                .iter()
+                .filter(|it| it.sources().any(|used| used == at));
+            let is_covered = |other: &Candidate| {
+                other.end.1 == other.committed.index
+                    && candidate.relation(other, sources) == Relation::Includes
+            };
+            if source.has_wal() || !own.any(is_covered) {
+                notes.push(format!(
+                    "{} may have writes that the result lacks.",
+                    source.name
+                ));
+            }
+        }
+        if candidate.method == Method::Member {
+            notes.extend(
+                self.base()
+                    .warnings
+                    .iter()
+                    .map(|warning| format!("Warning: {warning}.")),
+            );
+        }
+        if matches!(candidate.method, Method::Database | Method::Archive)
+            && self.base().loses_v2_keys
+        {
+            notes.push("Keys of the v2 API, if there were any, are lost.".to_owned());
+        }
+        notes
+    }
+}

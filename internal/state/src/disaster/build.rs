@@ -1,0 +1,287 @@
+//! Creates a member from the chosen data, with the replays that the restore commands use.
+use std::error::Error;
+use std::path::Path;
+
+use varve_archive::{Origin, Position, Target};
+use varve_backend::{Direction, KeyRange, copy};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_machine::EngineKind;
+use varve_machine::apply::v2_store::has_user_data;
+use varve_mvcc::schema;
+use varve_v2store::Store as V2Store;
+
+use super::Chosen;
+use super::candidate::Method;
+use crate::database::{Database, EngineOptions};
+use crate::directory::advice::REVISION_BUMP;
+use crate::directory::layout::{DB, DataDir, REPLAY_SCRATCH, unusable};
+use crate::directory::replay::RollForward;
+use crate::directory::replay::offline::apply_entries;
+use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
+use crate::recovery::replay::{apply_chain, open};
+
+type Failure = Box<dyn Error>;
+
+/// What a source does not decide.
+#[derive(Debug)]
+pub struct NewCluster {
+    pub identity: Identity,
+    /// It must be random, so that no old member and no other recovery has it.
+    pub cluster_id: u64,
+    pub revision: Revision,
+    pub engine: EngineKind,
+}
+
+/// The revision at which a recovered cluster begins. All earlier ones are compacted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Revision(i64);
+
+/// The result of [`Chosen::build`].
+#[derive(Clone, Debug)]
+pub struct Built {
+    /// The revision of the data, before the bump.
+    pub old_revision: i64,
+    pub revision: i64,
+    /// The size that counts against the quota.
+    pub bytes: u64,
+    pub has_alarm: bool,
+    pub warnings: Vec<String>,
+}
+
+/// The data before it is adopted by the new cluster.
+struct Filled {
+    position: Position,
+    database: Option<Database>,
+    v2: Option<V2Store>,
+    warnings: Vec<String>,
+}
+
+impl Revision {
+    /// One second of the clock.
+    const MARGIN: i64 = 1_000_000;
+
+    /// Lost disks and earlier recoveries leave no trace of the revisions that clients have seen. No cluster writes a
+    /// revision per microsecond, so the Unix time in microseconds stays ahead of all of them. If a source is ahead of
+    /// the clock, the clock proves nothing, and the restores' usual bump applies.
+    pub fn after(highest: i64, now_micros: i64, bump: Option<i64>) -> Result<Self, String> {
+        let revision = match bump {
+            Some(bump) => highest.saturating_add(bump),
+            None if highest < now_micros => now_micros.max(highest + Self::MARGIN),
+            None => highest.saturating_add(REVISION_BUMP),
+        };
+        // The new cluster needs room for its own revisions.
+        if revision <= highest || revision > i64::MAX / 2 {
+            return Err(format!(
+                "failed to bump revision {highest} to {revision}: the result must be higher, and below 2^62"
+            ));
+        }
+        Ok(Self(revision))
+    }
+}
+
+impl Chosen<'_> {
+    /// Creates the data directory `root`, with its WAL in `member/wal`. `progress` receives the bytes copied so far.
+    pub fn build(
+        &self,
+        root: &Path,
+        new: &NewCluster,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Built, Failure> {
+        let (fs, Revision(revision)) = (&self.survey.request.fs, new.revision);
+        let place = MemberPlace::new(root.to_owned(), None);
+        let changes = Changes {
+            revision_bump: Some(1),
+            ..Changes::default()
+        };
+        let (old_revision, warnings) = create_with(fs, &place, changes, |member_dir, path| {
+            let Filled {
+                position,
+                database,
+                v2,
+                warnings,
+            } = self.fill(member_dir, path, progress)?;
+            let (_, planned) = self.end();
+            if planned > 0 && position.index != planned || position.revision >= revision {
+                return Err(Failure::from(format!(
+                    "the data has changed since the plan: it ends at index {} and revision {}",
+                    position.index, position.revision
+                )));
+            }
+            self.origin(position, new.cluster_id).save(fs, member_dir)?;
+            let initial = InitialState {
+                identity: new.identity.clone(),
+                database,
+                cluster_id: new.cluster_id,
+                revision: revision - 1,
+                v2: v2.filter(has_user_data),
+            };
+            Ok((initial, (position.revision, warnings)))
+        })?;
+
+        let find = || {
+            Database::find(
+                fs,
+                &DataDir::new(root, None).snap,
+                None,
+                EngineOptions::default(),
+            )
+        };
+        if find()?.kind != new.engine {
+            find()?.convert(new.engine, &mut |_| ())?;
+        }
+        let engine = find()?.inspect()?.ok_or("the new database is missing")?;
+        let snapshot = engine.snapshot()?;
+        let has_alarm = snapshot
+            .scan(schema::ALARM, &KeyRange::all(), Direction::Forward)?
+            .next()?
+            .is_some();
+        Ok(Built {
+            old_revision,
+            revision,
+            bytes: engine.sizes().total_bytes,
+            has_alarm,
+            warnings,
+        })
+    }
+
+    /// `path` is the B+tree file in `member_dir`.
+    fn fill(
+        &self,
+        member_dir: &Path,
+        path: &Path,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Filled, Failure> {
+        match (self.candidate.method, &self.base().member) {
+            (Method::Member, Some((member, _))) => {
+                let (database, replayed) = member.copy_to(member_dir, false, progress)?;
+                let mut position = Position::default();
+                (position.index, position.revision) =
+                    (replayed.recency.index, replayed.recency.revision);
+                Ok(Filled {
+                    position,
+                    database: Some(database),
+                    v2: Some(replayed.v2),
+                    warnings: Vec::new(),
+                })
+            }
+            (Method::Database, _) => self.roll_forward(path, progress),
+            _ => self.replay(path, progress),
+        }
+    }
+
+    fn roll_forward(&self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Filled, Failure> {
+        let (request, base) = (self.survey.request, self.base().database.as_ref());
+        let base = base.expect("the method needs a database");
+        let engine = BtreeEngine::open(request.fs.clone(), path, BtreeOptions::default())?;
+        copy(&*base.engine.snapshot()?, &engine, progress)?;
+        engine.close()?;
+        drop(engine);
+        let (mut position, mut warnings) = (base.position, Vec::new());
+        if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
+            let mut roll = RollForward {
+                log: wal.log()?,
+                database: None,
+                scratch: &request.scratch,
+                target: Target::Index(self.end().1),
+                // The candidate has its proof. An entry on which etcd's releases differ becomes a warning.
+                allows_unproven: true,
+                includes_uncommitted: true,
+                revision_bump: None,
+            };
+            let rolled = roll.apply_to(&request.fs, path)?;
+            (position, warnings) = (rolled.position, rolled.warnings);
+        }
+        Ok(Filled {
+            position,
+            database: None,
+            v2: None,
+            warnings,
+        })
+    }
+
+    /// Begins with the archive, or else with the empty state.
+    fn replay(&self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Filled, Failure> {
+        let (fs, scratch) = (&self.survey.request.fs, path.with_file_name(REPLAY_SCRATCH));
+        fs.create_dir_all(&scratch, 0o700)
+            .map_err(unusable(&scratch))?;
+        let mut applier = if let Some(archived) = &self.base().archive {
+            let (mut chain, mut total) = (archived.restore()?, 0);
+            let mut progress = |bytes| {
+                total += bytes;
+                progress(total);
+            };
+            let mut base = chain.fetch_base(fs, &scratch.join(DB), &mut progress)?;
+            // Each hash would read the whole database.
+            base.checkpoints.clear();
+            let mut applier = open(fs, &scratch, Some(&base), false)?;
+            apply_chain(&mut applier, &mut chain, &mut base, &mut progress)?;
+            applier
+        } else {
+            open(fs, &scratch, None, false)?
+        };
+        if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
+            for entry in wal.log()?.between(applier.applied, self.end().1) {
+                apply_entries(&mut applier, &[entry?])?;
+            }
+        }
+        let mut position = Position::default();
+        (position.index, position.revision) = (applier.applied, applier.parts.store.revision());
+        applier.parts.store.close()?;
+        let v2 = std::mem::take(&mut *applier.parts.v2.write());
+        drop(applier);
+        (fs.rename(&scratch.join(DB), path))
+            .and_then(|()| fs.remove_dir_all(&scratch))
+            .map_err(unusable(&scratch))?;
+        Ok(Filled {
+            position,
+            database: None,
+            v2: Some(v2),
+            warnings: Vec::new(),
+        })
+    }
+
+    /// Makes the new cluster supersede the old one in the member's archive, whatever the source of the data.
+    fn origin(&self, position: Position, nonce: u64) -> Origin {
+        let (request, sources) = (self.survey.request, &self.survey.sources);
+        let own = sources.get(1).filter(|_| request.archive.is_some());
+        let archived = own
+            .into_iter()
+            .chain([self.base()])
+            .find_map(|it| it.archive.as_ref());
+        let origin = match archived {
+            Some(archived) => archived.chain.origin(position),
+            None => Origin::outside(&self.base().name, position, nonce),
+        };
+        let current = own
+            .and_then(|it| it.histories.as_ref())
+            .map(|it| &it.current);
+        let known = [sources[0].cluster_id, self.cluster_id()]
+            .into_iter()
+            .flatten();
+        origin.replacing(
+            known
+                .chain(current.into_iter().flatten().copied())
+                .collect(),
+        )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: i64 = 1_800_000_000_000_000;
+
+    #[test]
+    fn the_revision_exceeds_the_sources_and_the_clock() {
+        let after = |highest, now, bump| Revision::after(highest, now, bump).map(|it| it.0);
+        assert_eq!(after(7, NOW, None), Ok(NOW));
+        assert_eq!(after(NOW - 1, NOW, None), Ok(NOW + 999_999));
+        assert_eq!(after(NOW, NOW, None), Ok(NOW + REVISION_BUMP));
+        assert_eq!(after(7, 0, None), Ok(7 + REVISION_BUMP));
+        assert_eq!(after(7, NOW, Some(5)), Ok(12));
+        for bump in [0, -1, i64::MAX] {
+            assert!(after(7, NOW, Some(bump)).is_err());
+        }
+    }
+}

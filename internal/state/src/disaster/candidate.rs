@@ -1,0 +1,248 @@
+//! Combines each base with the WALs that provably continue it, and compares the results.
+//!
+//! Clones and restores share IDs, terms and indexes, so only fingerprints and values prove a common history.
+use varve_archive::Position;
+
+use super::Request;
+use super::choice::Relation;
+use super::source::{Intact, Source, Wal};
+use crate::directory::evidence::Overlap;
+use crate::directory::replay::{Error, Inputs};
+
+/// In the order of preference. The first three keep the v2 keys.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Method {
+    /// A member's database and WAL, as its start would use them.
+    Member,
+    Archive,
+    /// A WAL that begins at the creation of the cluster.
+    Wal,
+    /// A snapshot, or a database without its own WAL.
+    Database,
+    /// A WAL that continues nothing.
+    Unusable,
+}
+
+/// A state that a recovery could create. Sources are identified by their positions.
+#[derive(Debug)]
+pub(super) struct Candidate {
+    pub(super) method: Method,
+    pub(super) base: usize,
+    /// The source whose WAL continues the base.
+    pub(super) wal: Option<usize>,
+    /// The term and the index of the last entry.
+    pub(super) end: (u64, u64),
+    /// The last entry that is known to be committed.
+    pub(super) committed: Position,
+    pub(super) highest_revision: i64,
+    pub(super) doubt: Option<String>,
+}
+
+const UNPROVEN_WAL: &str = "the database that would prove this WAL to have all the data is missing or unreadable, \
+    and its volume may only be unmounted";
+
+/// The candidates from the allowed sources, in the order of preference.
+pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> {
+    let (mut found, mut failures) = (Vec::new(), Vec::new());
+    let allowed = || sources.iter().enumerate().filter(|(_, it)| it.is_allowed);
+    let wals = || allowed().filter_map(|(at, it)| Some((at, it.wal.as_ref()?)));
+    for (at, source) in allowed() {
+        let database = source.database.as_ref();
+        let archived = source.archive.as_ref().map(|archive| archive.position);
+        let start = database.map(|it| it.position).or(archived);
+        let candidate = |method, wal, end| {
+            Candidate::new(method, (at, start.unwrap_or_default()), wal, end, source)
+        };
+        let (before, own_wal) = (found.len(), source.wal.as_ref().map(|wal| (at, wal)));
+        if let Some((_, end)) = source.member {
+            found.push(candidate(Method::Member, own_wal, end));
+        } else if let Some((_, wal)) = own_wal
+            && let Some(is_proven) = wal.rebuilds
+        {
+            let mut rebuilt = candidate(Method::Wal, own_wal, (wal.last.term, wal.last.index));
+            rebuilt.doubt = (!is_proven).then(|| UNPROVEN_WAL.to_owned());
+            found.push(rebuilt);
+        }
+        let Some(start) = start else { continue };
+        let method = if archived.is_some() {
+            Method::Archive
+        } else {
+            Method::Database
+        };
+        for (other, wal) in wals().filter(|(other, _)| *other != at || source.member.is_none()) {
+            match continuation(request, start, database, wal) {
+                Ok(Some(end)) => found.push(candidate(method, Some((other, wal)), end)),
+                Ok(None) => {}
+                Err(error) => failures.push((other, error)),
+            }
+        }
+        if found.len() == before {
+            found.push(candidate(method, None, (start.term, start.index)));
+        }
+    }
+    for (at, wal) in wals() {
+        let is_used = |it: &Candidate| it.wal == Some(at);
+        if !found.iter().any(is_used) {
+            let end = (wal.last.term, wal.last.index);
+            found.push(Candidate::new(
+                Method::Unusable,
+                (at, Position::default()),
+                Some((at, wal)),
+                end,
+                &sources[at],
+            ));
+        }
+    }
+    for (at, error) in failures {
+        sources[at].fail(&error);
+    }
+    found.sort_by_key(|candidate| candidate.method);
+    found
+}
+
+/// The term and the index up to which `wal` continues the state at `start`, which `database` holds unless it is archived.
+fn continuation(
+    request: &Request,
+    start: Position,
+    database: Option<&Intact>,
+    wal: &Wal,
+) -> Result<Option<(u64, u64)>, Error> {
+    let Some(end) = wal
+        .scan
+        .at(wal.outline.reach(start.index))
+        .filter(|_| start.index > 0)
+    else {
+        return Ok(None);
+    };
+    let mut unrevised = start;
+    unrevised.revision = 0;
+    let is_proven = match (wal.scan.compare(unrevised), database) {
+        (Overlap::EqualTo(_), _) => true,
+        (Overlap::Different, _) if start.term > 0 => false,
+        (_, None) => false,
+        // A snapshot has no fingerprint, so the WAL has to explain its newest values.
+        (_, Some(database)) => {
+            let mut log = wal.log().map_err(|error| Error::Input(error.to_string()))?;
+            log.confirm(start.index, start.term);
+            let inputs = Inputs {
+                log: &log,
+                backup: Some(&database.stored),
+                database: None,
+                scratch: &request.scratch,
+                allows_unproven: false,
+            };
+            match inputs.prove() {
+                Ok(()) => true,
+                Err(error @ (Error::Input(_) | Error::Storage(_))) => return Err(error),
+                Err(_) => false,
+            }
+        }
+    };
+    Ok(is_proven.then_some((end.term, end.index)))
+}
+
+impl Candidate {
+    fn new(
+        method: Method,
+        (base, start): (usize, Position),
+        wal: Option<(usize, &Wal)>,
+        end: (u64, u64),
+        source: &Source,
+    ) -> Self {
+        let logged = wal.and_then(|(_, wal)| {
+            let commit = wal.outline.committed().min(end.1);
+            let is_better = commit > start.index || !start.has_fingerprint();
+            wal.scan.at(commit.max(start.index)).filter(|_| is_better)
+        });
+        Self {
+            method,
+            base,
+            wal: wal.map(|(at, _)| at),
+            end,
+            committed: logged.unwrap_or(start),
+            highest_revision: start
+                .revision
+                .saturating_add_unsigned(end.1.saturating_sub(start.index)),
+            doubt: source.doubt.clone(),
+        }
+    }
+
+    pub(super) fn sources(&self) -> impl Iterator<Item = usize> + use<> {
+        let (base, wal) = (self.base, self.wal);
+        [base].into_iter().chain(wal.filter(|wal| *wal != base))
+    }
+
+    pub(super) fn cluster_id(&self, sources: &[Source]) -> Option<u64> {
+        let in_wal = self
+            .wal_in(sources)
+            .and_then(|wal| wal.scan.metadata.as_ref());
+        in_wal
+            .map(|wal| wal.cluster_id)
+            .or(sources[self.base].cluster_id)
+    }
+
+    pub(super) fn wal_in<'a>(&self, sources: &'a [Source]) -> Option<&'a Wal> {
+        sources[self.wal?].wal.as_ref()
+    }
+
+    /// Whether its log has the entry at `position`. `None` if nothing shows that.
+    pub(super) fn includes(&self, position: Position, sources: &[Source]) -> Option<bool> {
+        let [index, _, fingerprint] = position.to_words();
+        if index > self.end.1 {
+            return None;
+        }
+        let base = &sources[self.base];
+        let applied = base
+            .database
+            .as_ref()
+            .map(|it| it.position)
+            .filter(|it| it.index == index);
+        let logged = self.wal_in(sources).and_then(|wal| wal.scan.at(index));
+        let own = applied
+            .into_iter()
+            .chain(logged)
+            .find(|it| it.has_fingerprint());
+        match own.filter(|_| position.has_fingerprint()) {
+            Some(own) => Some(own.to_words()[2] == fingerprint),
+            // A failed read proves nothing.
+            None => base.archive.as_ref()?.chain.includes(position).ok()?,
+        }
+    }
+
+    pub(super) fn relation(&self, other: &Self, sources: &[Source]) -> Relation {
+        let ids = self.cluster_id(sources).zip(other.cluster_id(sources));
+        let base = sources[other.base].database.as_ref();
+        let has_its_base = self.base == other.base
+            && base.is_some_and(|it| it.position.index == other.committed.index);
+        if ids.is_some_and(|(a, b)| a != b) {
+            Relation::Differs
+        } else if self.end.1 < other.committed.index {
+            Relation::Behind
+        } else if self.wal.is_some() && self.wal == other.wal || has_its_base {
+            Relation::Includes
+        } else {
+            match self.includes(other.committed, sources) {
+                Some(true) => Relation::Includes,
+                Some(false) => Relation::Differs,
+                None => Relation::Unknown,
+            }
+        }
+    }
+
+    pub(super) fn describe(&self, sources: &[Source]) -> String {
+        let (base, (term, index)) = (&sources[self.base], self.end);
+        let data = match (self.method, self.wal) {
+            (Method::Wal | Method::Unusable, _) => format!("the WAL of {}", base.name),
+            (Method::Archive | Method::Database, Some(wal)) => {
+                format!("{} with the WAL of {}", base.name, sources[wal].name)
+            }
+            _ => base.name.clone(),
+        };
+        match index {
+            0 if self.method == Method::Archive => {
+                format!("{data} (revision {})", self.committed.revision)
+            }
+            _ => format!("{data} (term {term}, index {index})"),
+        }
+    }
+}

@@ -1,0 +1,146 @@
+//! The choice of the data: a pure function.
+//!
+//! Raft elects the log with the highest term, and then the highest index, because it has every committed entry that the
+//! others have. That holds only within one history, so the winner must also be proven to include them.
+
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts {
+    /// The term and the index of the last entry.
+    pub(super) end: (u64, u64),
+    /// False for a WAL that continues no database. It can only show a fork.
+    pub(super) is_usable: bool,
+    /// Whether a later restore has abandoned its history.
+    pub(super) is_superseded: bool,
+    /// Whether it may not be the state that its log produced.
+    pub(super) is_doubtful: bool,
+}
+
+/// How one candidate relates to the committed entries of another.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Relation {
+    Includes,
+    /// It ends before them.
+    Behind,
+    Differs,
+    Unknown,
+}
+
+/// Candidates are identified by their positions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stop {
+    NoData,
+    Superseded(usize),
+    Doubtful(usize),
+    /// The latest candidate, another one, and their relation.
+    Conflict(usize, usize, Relation),
+}
+
+/// Of equal candidates, the first wins. `is_deliberate` means that the operator has named all of them.
+pub(super) fn choose(
+    candidates: &[Facts],
+    relation: impl Fn(usize, usize) -> Relation,
+    is_deliberate: bool,
+) -> Result<usize, Stop> {
+    let all = || candidates.iter().enumerate();
+    let current = || all().filter(|(_, it)| is_deliberate || !it.is_superseded);
+    let usable = current().filter(|(_, it)| it.is_usable);
+    let Some((best, facts)) = usable.rev().max_by_key(|(_, it)| (it.end, !it.is_doubtful)) else {
+        let abandoned = all().find(|(_, it)| it.is_usable);
+        return Err(abandoned.map_or(Stop::NoData, |(at, _)| Stop::Superseded(at)));
+    };
+    for (other, it) in current().filter(|(at, _)| *at != best) {
+        let relation = relation(best, other);
+        let is_conflict = if it.is_usable {
+            relation != Relation::Includes
+        } else {
+            relation == Relation::Differs && !is_deliberate
+        };
+        if is_conflict {
+            return Err(Stop::Conflict(best, other, relation));
+        }
+    }
+    if facts.is_doubtful && !is_deliberate {
+        return Err(Stop::Doubtful(best));
+    }
+    Ok(best)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RELATIONS: [Relation; 4] = [
+        Relation::Includes,
+        Relation::Behind,
+        Relation::Differs,
+        Relation::Unknown,
+    ];
+
+    fn all_facts() -> Vec<Facts> {
+        let ends = [(2, 10), (2, 20), (3, 15)].into_iter();
+        let with_flags = |end| {
+            (0..8).map(move |bits| Facts {
+                end,
+                is_usable: bits & 1 != 0,
+                is_superseded: bits & 2 != 0,
+                is_doubtful: bits & 4 != 0,
+            })
+        };
+        ends.flat_map(with_flags).collect()
+    }
+
+    fn check(candidates: [Facts; 3], relations: [Relation; 3], is_deliberate: bool) -> bool {
+        let result = choose(&candidates, |_, other| relations[other], is_deliberate);
+        let counts = |it: &Facts| is_deliberate || !it.is_superseded;
+        let case = || format!("{candidates:?} {relations:?} {is_deliberate}: {result:?}");
+        let Ok(best) = result else {
+            let is_clear = relations == [Relation::Includes; 3]
+                && candidates.iter().any(|it| it.is_usable && counts(it))
+                && (is_deliberate || candidates.iter().all(|it| !it.is_doubtful));
+            assert!(!is_clear, "it stops without a reason: {}", case());
+            return false;
+        };
+        let chosen = candidates[best];
+        assert!(chosen.is_usable && counts(&chosen), "{}", case());
+        assert!(is_deliberate || !chosen.is_doubtful, "{}", case());
+        for (at, other) in candidates
+            .iter()
+            .enumerate()
+            .filter(|(at, it)| *at != best && counts(it))
+        {
+            if other.is_usable {
+                assert!(
+                    other.end <= chosen.end && relations[at] == Relation::Includes,
+                    "{}",
+                    case()
+                );
+                let is_equal = (other.end, other.is_doubtful) == (chosen.end, chosen.is_doubtful);
+                assert!(!is_equal || best < at, "{}", case());
+            } else {
+                assert!(
+                    is_deliberate || relations[at] != Relation::Differs,
+                    "{}",
+                    case()
+                );
+            }
+        }
+        true
+    }
+
+    #[test]
+    fn the_choice_is_the_latest_log_and_includes_every_other() {
+        let (facts, mut chosen) = (all_facts(), 0);
+        let digits = |number: usize, base: usize| {
+            [number % base, number / base % base, number / base / base]
+        };
+        for candidates in 0..facts.len().pow(3) {
+            let candidates = digits(candidates, facts.len()).map(|at| facts[at]);
+            for relations in 0..RELATIONS.len().pow(3) {
+                let relations = digits(relations, RELATIONS.len()).map(|at| RELATIONS[at]);
+                chosen += usize::from(check(candidates, relations, false));
+                chosen += usize::from(check(candidates, relations, true));
+            }
+        }
+        assert!(chosen > 0);
+    }
+}

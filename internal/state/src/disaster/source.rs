@@ -1,0 +1,549 @@
+//! Reads one source: a data directory or a part of one, a snapshot or an archive.
+//!
+//! Corrupt data is known to be useless. Any other failure leaves the contents unknown, and the source unreadable.
+use std::error::Error;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use varve_archive::{Archive, Chain, Position, Repository, Target};
+use varve_backend::{Backend, Engine, ErrorKind};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_machine::apply::compat::{check_cluster_version, may_serve_v2};
+use varve_machine::apply::downgrade::Downgrade;
+use varve_machine::{CompatVersion, EngineKind, StartError};
+use varve_mvcc::hash_snapshot;
+use varve_raftnode::membership::Cluster;
+use varve_vfs::{DynFs, File, OpenOptions};
+use varve_wal::outline::{End, Outline};
+
+use super::{Request, is_url};
+use crate::database::{Database, EngineOptions};
+use crate::directory::advice::absolute;
+use crate::directory::digest::Digest;
+use crate::directory::evidence::{
+    Depth, Files, Fingerprint, Journal, LogScan, Overlap, StoredState,
+};
+use crate::directory::layout::DataDir;
+use crate::directory::locate::{Kind, Located, locate};
+use crate::directory::packed::unpack;
+use crate::directory::plan::check_pages;
+use crate::directory::read_only::ReadOnlyFs;
+use crate::directory::replay::offline::{applier_without_log, open_store, without_commits};
+use crate::directory::replay::{Log, Role, Segments, Stored};
+use crate::promotion::source::Source as Standby;
+
+type Failure = Box<dyn Error>;
+
+const EMPTY: &str = "empty";
+
+#[derive(Debug, Default)]
+pub struct Source {
+    /// An absolute path or a URL.
+    pub name: String,
+    /// What it holds, for the operator. Equal contents give equal lines.
+    pub findings: Vec<String>,
+    /// The time of an archive's last point.
+    pub time: Option<String>,
+    /// Whether it may supply data.
+    pub is_allowed: bool,
+    pub is_unreadable: bool,
+    /// Whether a running member has locked it.
+    pub is_in_use: bool,
+    /// The engine of a data directory, even if its database is corrupt.
+    pub engine: Option<EngineKind>,
+    pub cluster_id: Option<u64>,
+    /// A member that could start from its files, with the term and the index of its last entry.
+    pub(super) member: Option<(Standby, (u64, u64))>,
+    pub(super) database: Option<Intact>,
+    pub(super) wal: Option<Wal>,
+    pub(super) archive: Option<Archived>,
+    pub(super) histories: Option<Histories>,
+    /// Why its database may be wrong although it is intact.
+    pub(super) doubt: Option<String>,
+    pub(super) warnings: Vec<String>,
+    pub(super) loses_v2_keys: bool,
+    pub(super) bytes: u64,
+}
+
+/// A database that has passed all checks.
+#[derive(Debug)]
+pub(super) struct Intact {
+    pub(super) engine: Arc<dyn Engine>,
+    pub(super) stored: Stored,
+    /// The last applied entry. It has a fingerprint only if Varve wrote the database last.
+    pub(super) position: Position,
+    members: Cluster,
+}
+
+/// The readable part of a WAL.
+#[derive(Debug)]
+pub(super) struct Wal {
+    files: Files,
+    pub(super) scan: LogScan,
+    pub(super) outline: Outline,
+    pub(super) last: Position,
+    /// `None` unless a replay from the empty state is possible. Then, whether it is proven to reproduce the database.
+    pub(super) rebuilds: Option<bool>,
+}
+
+/// The history that an archive would restore.
+#[derive(Debug)]
+pub(super) struct Archived {
+    archive: Archive,
+    pub(super) chain: Chain,
+    /// The last entry that can be reached. It is unknown for a rewind to a revision.
+    pub(super) position: Position,
+}
+
+/// The cluster IDs and the highest revision in an archive.
+#[derive(Debug, Default)]
+pub(super) struct Histories {
+    pub(super) current: Vec<u64>,
+    pub(super) superseded: Vec<u64>,
+    revision: i64,
+}
+
+impl Source {
+    pub(super) fn of_member(request: &Request) -> Self {
+        let mut source = Self::new(absolute(&request.dir.root).display().to_string());
+        let read = source.read_directory(&request.fs, &request.dir, (true, true));
+        source.finish(read)
+    }
+
+    pub(super) fn named(request: &Request, name: &str) -> Self {
+        let path = absolute(name.as_ref());
+        let located = locate(&path);
+        let url = match &located {
+            _ if is_url(name) => Some(name.to_owned()),
+            Ok(found) if found.kind == Kind::Archive => Some(format!("file://{}", path.display())),
+            _ => None,
+        };
+        let mut source = Self::new(url.clone().unwrap_or_else(|| path.display().to_string()));
+        let read = match url {
+            Some(url) => source.read_archive(request, &url),
+            None => located
+                .map_err(Failure::from)
+                .and_then(|it| source.read_path(request, &it)),
+        };
+        source.finish(read)
+    }
+
+    fn new(name: String) -> Self {
+        Self {
+            name,
+            ..Self::default()
+        }
+    }
+
+    fn finish(mut self, read: Result<(), Failure>) -> Self {
+        if let Err(error) = read {
+            self.is_in_use = matches!(error.downcast_ref(), Some(StartError::Backend(error)) if matches!(error.kind(), ErrorKind::Locked { .. }));
+            self.fail(&error);
+        } else if self.findings.is_empty() {
+            self.findings.push(EMPTY.to_owned());
+        }
+        self
+    }
+
+    pub(super) fn fail(&mut self, error: &dyn std::fmt::Display) {
+        self.findings.push(format!("unreadable: {error}"));
+        self.is_unreadable = true;
+    }
+
+    fn read_path(&mut self, request: &Request, found: &Located) -> Result<(), Failure> {
+        let parts = match found.kind {
+            Kind::Database | Kind::Packed(_) => return self.read_snapshot(request, found),
+            Kind::DataDir | Kind::MemberDir => (true, true),
+            Kind::SnapDir => (true, false),
+            Kind::WalDir => (false, true),
+            _ => {
+                return Err(found
+                    .unexpected("a snapshot, a data directory or an archive")
+                    .into());
+            }
+        };
+        let mut dir = DataDir::new(&found.path, None);
+        dir.wal = found.wal.clone().unwrap_or(dir.wal);
+        dir.snap = found.snap.clone().unwrap_or(dir.snap);
+        self.read_directory(&request.fs, &dir, parts)
+    }
+
+    fn read_snapshot(&mut self, request: &Request, found: &Located) -> Result<(), Failure> {
+        let (fs, path) = (&request.fs, &found.path);
+        let file: Arc<dyn File> = if found.kind == Kind::Database {
+            fs.open(path, OpenOptions::read_only())?.into()
+        } else {
+            let (copy, _) = request.scratch.file()?;
+            unpack(found, &mut |_| (), &mut |block, offset| {
+                copy.write_all_at(block, offset).map_err(|error| {
+                    let dir = request.scratch.dir().display();
+                    Failure::from(format!("failed to write a temporary copy in {dir}: {error}; set TMPDIR to another directory"))
+                })
+            })?;
+            copy.into()
+        };
+        match Digest::verify(&*file, &mut |_| ())? {
+            Digest::Good => {}
+            Digest::Absent => self
+                .findings
+                .push("it has no SHA-256 digest, so a changed value could go unnoticed".to_owned()),
+            Digest::Incomplete { .. } => return Err("the file is truncated".into()),
+            Digest::Mismatch { .. } => {
+                return Err("the file does not match its SHA-256 digest".into());
+            }
+        }
+        let fs = match found.kind {
+            // A member's own file must stay locked.
+            Kind::Database => fs.clone(),
+            _ => ReadOnlyFs::new(fs.clone())
+                .with_open_file(path, file)
+                .shared(),
+        };
+        let options = BtreeOptions {
+            read_only: true,
+            mmap: false,
+            lock_wait: Duration::ZERO,
+            ..BtreeOptions::default()
+        };
+        let engine = BtreeEngine::open_with_checksums(fs.clone(), path, options)?;
+        if let Some(error) = engine.check().errors.into_iter().next() {
+            return Err(error.into());
+        }
+        let unused = Database {
+            fs,
+            dir: path.clone(),
+            kind: EngineKind::Btree,
+            options: EngineOptions::default(),
+        };
+        self.check_database(Arc::new(engine), unused)?;
+        match self.database {
+            Some(_) => Ok(()),
+            None => Err("it has applied no Raft entry, so it is not a cluster's database".into()),
+        }
+    }
+
+    fn read_directory(
+        &mut self,
+        fs: &DynFs,
+        dir: &DataDir,
+        (has_snap, has_wal): (bool, bool),
+    ) -> Result<(), Failure> {
+        let mut files = Files::new(fs.clone(), dir.clone());
+        (files.options.btree.lock_wait, files.options.lsm.lock_wait) =
+            (Duration::ZERO, Duration::ZERO);
+        files.options.btree.mmap = false;
+        let mut fingerprint = None;
+        if has_snap {
+            self.doubt = Journal::read(fs, dir)?
+                .objection()
+                .map(|text| text.split(';').next().unwrap_or(text).to_owned());
+            // The files that fail together are examined one by one, which finds the cause again.
+            if !has_wal || self.read_member(fs, dir).is_err() {
+                fingerprint = self.read_database(&files.database()?)?;
+            }
+        }
+        if has_wal && files.has_wal()? {
+            self.read_wal(files, fingerprint)?;
+        }
+        Ok(())
+    }
+
+    fn read_member(&mut self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
+        let member = Standby::open(fs, dir, Duration::ZERO)?;
+        let replayed = member.dry_run(false)?;
+        self.keep_database(Arc::clone(&member.engine), replayed.cluster)?;
+        self.engine = Some(member.database.kind);
+        self.warnings = replayed.recency.warnings;
+        self.member = Some((member, (replayed.recency.term, replayed.recency.index)));
+        Ok(())
+    }
+
+    /// Returns the fingerprint of a corrupt database.
+    fn read_database(&mut self, database: &Database) -> Result<Option<Fingerprint>, StartError> {
+        let Some(path) = database.current_path()? else {
+            return Ok(None);
+        };
+        self.engine = Some(database.kind);
+        let mut check = || {
+            let engine = database.inspect()?;
+            if database.kind == EngineKind::Btree {
+                check_pages(database, &path)?;
+            }
+            engine.map_or(Ok(()), |engine| {
+                self.check_database(engine, database.clone())
+            })
+        };
+        match check() {
+            Err(error) if error.is_database_damage() => {
+                self.findings.push(format!("database: corrupt: {error}"));
+                Ok(StoredState::read(database, false)?.fingerprint)
+            }
+            checked => checked.map(|()| None),
+        }
+    }
+
+    /// Reads every row, and loads the state as a start would.
+    fn check_database(
+        &mut self,
+        engine: Arc<dyn Engine>,
+        database: Database,
+    ) -> Result<(), StartError> {
+        hash_snapshot(&*engine.snapshot()?)?;
+        let store = open_store(Backend::open(Arc::clone(&engine), without_commits())?, true)?;
+        let applier =
+            applier_without_log(store, database, None, 0, Box::new(|_, _, _: &Cluster| true))?;
+        let members = applier.parts.cluster.read().clone();
+        if let Some(version) = members.version() {
+            let [.., newest] = CompatVersion::ALL;
+            check_cluster_version(newest, version, &Downgrade::default())
+                .map_err(|error| StartError::Other(error.to_string()))?;
+        }
+        self.keep_database(engine, members)
+    }
+
+    fn keep_database(
+        &mut self,
+        engine: Arc<dyn Engine>,
+        members: Cluster,
+    ) -> Result<(), StartError> {
+        let stored = Stored::new(
+            Backend::open(Arc::clone(&engine), without_commits())?,
+            Role::Backup,
+        );
+        let stored = stored.map_err(|error| StartError::Other(error.to_string()))?;
+        let Stored {
+            term,
+            index,
+            revision,
+            ..
+        } = stored;
+        if index == 0 {
+            return Ok(());
+        }
+        let fingerprint = Fingerprint::read(&*engine.snapshot()?)?;
+        let mut position =
+            fingerprint.map_or(Position::from_words([index, term, 0]), |it| it.position);
+        position.revision = revision;
+        self.cluster_id = fingerprint.map(|it| it.cluster_id).filter(|id| *id != 0);
+        self.findings.push(format!(
+            "database: term {term}, index {index}, revision {revision}"
+        ));
+        self.loses_v2_keys = may_serve_v2(members.version());
+        self.bytes = engine.sizes().in_use_bytes;
+        self.database = Some(Intact {
+            engine,
+            stored,
+            position,
+            members,
+        });
+        Ok(())
+    }
+
+    fn read_wal(
+        &mut self,
+        files: Files,
+        corrupt_database: Option<Fingerprint>,
+    ) -> Result<(), Failure> {
+        let (outline, end) = Outline::read(&files.fs, &files.dir.wal)?;
+        let (scan, run) = (files.scan(Depth::Fingerprints)?, outline.run());
+        let last = run.clone().next_back().and_then(|index| scan.at(index));
+        let cluster_id = scan.metadata.as_ref().map(|wal| wal.cluster_id);
+        if let (Some(last), Some(id)) = (last, cluster_id) {
+            self.findings.push(format!(
+                "WAL of cluster {id:x}: term {}, index {} to {}, committed up to {}",
+                last.term,
+                run.start,
+                last.index,
+                outline.committed()
+            ));
+        }
+        match end {
+            End::Clean | End::Torn(_) => {}
+            End::Hole(tail) => self.findings.push(format!(
+                "WAL: corrupt, so its later entries are lost: {}",
+                tail.error()
+            )),
+            End::Corrupt(error) => self.findings.push(format!(
+                "WAL: corrupt, so its later entries are lost: {error}"
+            )),
+        }
+        self.cluster_id = self.cluster_id.or(cluster_id);
+        let Some(last) = last else { return Ok(()) };
+        let is_complete = run.start == 1
+            && outline.starts_at_creation()
+            && !scan.began_over_data
+            && !files.is_restored(&scan)?;
+        let is_proven = corrupt_database.is_some_and(|it| {
+            it.is_from_empty && matches!(scan.compare(it.position), Overlap::EqualTo(_))
+        });
+        self.wal = Some(Wal {
+            rebuilds: (is_complete && self.database.is_none()).then_some(is_proven),
+            files,
+            scan,
+            outline,
+            last,
+        });
+        Ok(())
+    }
+
+    fn read_archive(&mut self, request: &Request, url: &str) -> Result<(), Failure> {
+        let archive = Archive::read(Repository::for_reading(url)?.with_keys(request.keys.clone()))?;
+        let (all, histories) = (
+            archive.histories(),
+            self.histories.insert(Histories::default()),
+        );
+        let parse = |id: &Option<String>| u64::from_str_radix(id.as_deref()?, 16).ok();
+        for history in &all {
+            let ids = match history.superseded_by {
+                Some(_) => &mut histories.superseded,
+                None => &mut histories.current,
+            };
+            ids.extend(parse(&history.cluster_id));
+            histories.revision = histories.revision.max(history.latest.revision);
+        }
+        if all.is_empty() {
+            return Ok(());
+        }
+        archive.check_keys()?;
+        let mut chain = match archive.plan(request.target, request.timeline.as_deref()) {
+            Err(error @ varve_archive::ArchiveError::TooEarly { .. })
+                if !request.wants_archive() =>
+            {
+                self.findings.push(error.to_string());
+                return Ok(());
+            }
+            planned => planned?,
+        };
+        let history = chain.history();
+        self.cluster_id = parse(&history.cluster_id);
+        self.loses_v2_keys = history.timelines.iter().any(|it| it.version == 1);
+        self.bytes = chain.base_bytes();
+        let name = format!(
+            "history {} of cluster {}",
+            history.name,
+            history.cluster_id.as_deref().unwrap_or("unknown")
+        );
+        let mut position = Position::default();
+        if let Target::Revision(revision) = request.target {
+            if !history
+                .ranges
+                .iter()
+                .any(|it| (it.from.revision..=it.to.revision).contains(&revision))
+            {
+                return Err(format!("{name} cannot restore revision {revision}; `varveutl archive list` shows the recovery points").into());
+            }
+            position.revision = revision;
+            self.findings.push(format!(
+                "{name}: revision {revision} of {}",
+                history.latest.revision
+            ));
+        } else {
+            let mut time_ms = chain.base_moment().1;
+            let mut read = || {
+                while let Some(frame) = chain.next_frame()? {
+                    time_ms = frame.time_ms;
+                }
+                chain.finish()
+            };
+            let gap = match read() {
+                Err(error) if error.is_data_loss() && request.target == Target::Latest => {
+                    Some(error)
+                }
+                read => read.map(|()| None)?,
+            };
+            position = chain.position();
+            self.time = Some(varve_archive::format_time(
+                time_ms.max(chain.idle_until_ms()),
+            ));
+            // Entries that the archiver read back from the WAL have no revision.
+            let revision =
+                (position.revision > 0).then(|| format!(", revision {}", position.revision));
+            self.findings.push(format!(
+                "{name}: term {}, index {}{}",
+                position.term,
+                position.index,
+                revision.unwrap_or_default()
+            ));
+            self.findings.extend(gap.map(|error| {
+                format!(
+                    "the entries from there to index {} are lost: {error}",
+                    history.latest.index
+                )
+            }));
+        }
+        self.archive = Some(Archived {
+            archive,
+            chain,
+            position,
+        });
+        Ok(())
+    }
+
+    pub(super) fn members(&self) -> Option<&Cluster> {
+        self.database.as_ref().map(|database| &database.members)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.findings == [EMPTY]
+    }
+
+    pub(super) fn has_wal(&self) -> bool {
+        self.wal.is_some()
+    }
+
+    /// The last entry of each part.
+    pub fn ends(&self) -> impl Iterator<Item = Position> {
+        let database = self.database.as_ref().map(|it| it.position);
+        let wal = self.wal.as_ref().map(|it| it.last);
+        // A member's WAL has the entry that its database applied last, unless the WAL ends earlier.
+        let is_in_wal = |database: &Position| {
+            self.member.is_some() && wal.is_some_and(|wal| wal.index >= database.index)
+        };
+        let archive = self
+            .archive
+            .as_ref()
+            .map(|it| it.position)
+            .filter(|it| it.index > 0);
+        database
+            .filter(|it| !is_in_wal(it))
+            .into_iter()
+            .chain(wal)
+            .chain(archive)
+    }
+
+    /// An upper bound, unless the database is corrupt.
+    pub(super) fn highest_revision(&self) -> i64 {
+        let base = self
+            .database
+            .as_ref()
+            .map(|it| it.position)
+            .unwrap_or_default();
+        let last = self.wal.as_ref().map_or(0, |wal| wal.last.index);
+        let archived = self.histories.as_ref().map_or(0, |it| it.revision);
+        archived.max(
+            base.revision
+                .saturating_add_unsigned(last.saturating_sub(base.index)),
+        )
+    }
+}
+
+impl Wal {
+    /// A reader for the entries.
+    pub(super) fn log(&self) -> Result<Log, varve_wal::Error> {
+        let (fs, dir): (_, &Path) = (&self.files.fs, &self.files.dir.wal);
+        let segments = Segments::Intact(vec![varve_wal::Wal::open_all_read_only(fs, dir)?]);
+        Ok(Log::new(Outline::read(fs, dir)?.0, segments))
+    }
+}
+
+impl Archived {
+    /// A new chain that ends at `position`.
+    pub(super) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
+        let target = match self.chain.target() {
+            revision @ Target::Revision(_) => revision,
+            _ => Target::Index(self.position.index),
+        };
+        self.archive.plan(target, Some(&self.chain.history().name))
+    }
+}

@@ -1,0 +1,232 @@
+//! Replaces a member's files with recovered ones. Nothing is deleted, and every file stays on its volume.
+//!
+//! All work is in `tmp.recover`, beside which no member starts. Writing `plan` there is the commit point: before it, the
+//! old files are untouched, and after it, [`Swap::finish`] can be repeated until it succeeds.
+//!
+//! | In `tmp.recover` | State |
+//! |---|---|
+//! | No `plan` | The new member is being built, or the recovery has finished |
+//! | `plan` and `new/member` | The old files are moving to `before-recovery-N` |
+//! | `plan` and `installing` | The new files are moving to `member` |
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+use varve_machine::StartError;
+use varve_raftnode::membership::to_json;
+use varve_vfs::{DynFs, File, durable, is_link_or_mount, parent_dir};
+
+use crate::directory::layout::{DataDir, MEMBER, REPLACED_PREFIX, STAGED, WAL, unusable};
+use crate::new_cluster::lock;
+
+const PLAN: &str = "plan";
+const NEW: &str = "new";
+const INSTALLING: &str = "installing";
+const DIR_MODE: u32 = 0o700;
+
+#[derive(Debug)]
+pub struct Swap {
+    fs: DynFs,
+    dir: DataDir,
+    lock: Option<Box<dyn File>>,
+}
+
+/// An applied plan. It ends up beside the replaced files.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Record {
+    /// The plan's digest.
+    pub id: String,
+    /// The name of the directories for the replaced files.
+    pub replaced: String,
+    /// What to tell the operator once it is finished.
+    pub report: String,
+}
+
+impl Swap {
+    pub fn new(fs: DynFs, dir: DataDir) -> Self {
+        Self {
+            fs,
+            dir,
+            lock: None,
+        }
+    }
+
+    /// Fails if the new database could not be moved into place with a rename.
+    pub fn check(&self) -> Result<(), StartError> {
+        self.dir.identify(&self.fs)?;
+        let dirs = [self.dir.member(), self.dir.snap.clone()];
+        dirs.iter().find(|dir| self.is_volume(dir)).map_or(Ok(()), |dir| {
+            Err(StartError::Other(format!(
+                "{} is a link or a mount point. Put the whole data directory on that volume first; only the WAL may be on another",
+                dir.display()
+            )))
+        })
+    }
+
+    /// An unused name for the directories of the replaced files.
+    pub fn next_name(&self) -> Result<String, StartError> {
+        let mut highest = 0;
+        for dir in [&self.dir.root, &self.dir.wal, &self.dir.default_wal()] {
+            highest = self.replaced_in(dir)?.into_iter().fold(highest, u64::max);
+        }
+        Ok(format!("{REPLACED_PREFIX}{}", highest.saturating_add(1)))
+    }
+
+    /// The plan that an interrupted run has begun to apply.
+    pub fn pending(&self) -> Result<Option<Record>, StartError> {
+        self.record_in(&self.dir.recovery())
+    }
+
+    /// The plan that was applied last.
+    pub fn latest(&self) -> Result<Option<Record>, StartError> {
+        let number = self.replaced_in(&self.dir.root)?.into_iter().max();
+        let dir = number.map(|number| self.dir.root.join(format!("{REPLACED_PREFIX}{number}")));
+        dir.map_or(Ok(None), |dir| self.record_in(&dir))
+    }
+
+    /// Keeps the member from starting, and other recoveries out. Returns the data directory to create.
+    pub fn begin(&mut self) -> Result<PathBuf, StartError> {
+        self.abandon()?;
+        let new = self.dir.recovery().join(NEW);
+        self.create(&new)?;
+        Ok(new)
+    }
+
+    /// Removes the work of a plan that was not committed.
+    pub fn abandon(&mut self) -> Result<(), StartError> {
+        self.acquire()?;
+        if self.pending()?.is_some() {
+            return Err(StartError::Other(
+                "another recovery has begun to replace the files; run the command again".to_owned(),
+            ));
+        }
+        let work = self.dir.recovery();
+        if self.exists(&work)? {
+            self.fs.remove_dir_all(&work).map_err(unusable(&work))?;
+        }
+        self.fs
+            .sync_dir(&self.dir.root)
+            .map_err(unusable(&self.dir.root))
+    }
+
+    /// If nothing was created since [`begin`](Self::begin), the member will be empty.
+    pub fn commit(&self, record: &Record) -> Result<(), StartError> {
+        let work = self.dir.recovery();
+        self.create(&work.join(NEW).join(MEMBER))?;
+        let path = work.join(PLAN);
+        durable::write_file(&*self.fs, &path, to_json(record).as_bytes(), 0o600)
+            .map_err(unusable(&path))
+    }
+
+    pub fn finish(&mut self, record: &Record) -> Result<(), StartError> {
+        self.acquire()?;
+        let (work, replaced) = (self.dir.recovery(), self.dir.root.join(&record.replaced));
+        let (built, installing) = (work.join(NEW).join(MEMBER), work.join(INSTALLING));
+        // An interrupted run may have ended before its last change was durable.
+        for dir in [&work, &self.dir.member(), &replaced] {
+            if self.exists(dir)? {
+                self.fs.sync_dir(dir).map_err(unusable(dir))?;
+            }
+        }
+        if !self.exists(&installing)? {
+            self.move_old_files(&record.replaced)?;
+            self.rename(&built, &installing)?;
+        }
+        self.install(&installing)?;
+        self.rename(&work.join(PLAN), &replaced.join(PLAN))?;
+        self.abandon()
+    }
+
+    fn move_old_files(&self, name: &str) -> Result<(), StartError> {
+        let (member, replaced) = (self.dir.member(), self.dir.root.join(name));
+        self.create(&replaced)?;
+        for entry in self.names_in(&member)? {
+            if !self.is_volume(&member.join(&entry)) {
+                self.rename(&member.join(&entry), &replaced.join(&entry))?;
+            }
+        }
+        if self.exists(&self.dir.staged())? {
+            self.rename(&self.dir.staged(), &replaced.join(STAGED))?;
+        }
+        // A WAL directory that is still there may be a mount point, or have a parent that the member cannot write to.
+        for wal in [&self.dir.wal, &self.dir.default_wal()] {
+            for entry in self.names_in(wal)? {
+                let path = wal.join(&entry);
+                if !self.fs.metadata(&path).map_err(unusable(&path))?.is_dir {
+                    self.create(&wal.join(name))?;
+                    self.rename(&path, &wal.join(name).join(&entry))?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The WAL goes to `member/wal`. A member with `--wal-dir` moves it at its start.
+    fn install(&self, from: &Path) -> Result<(), StartError> {
+        let (fs, member) = (&*self.fs, self.dir.member());
+        for entry in self.names_in(from)? {
+            let (source, target) = (from.join(&entry), member.join(&entry));
+            if entry == WAL && self.is_volume(&target) {
+                for segment in self.names_in(&source)? {
+                    let (source, target) = (source.join(&segment), target.join(&segment));
+                    let bytes = fs.read(&source).map_err(unusable(&source))?;
+                    durable::write_file(fs, &target, &bytes, 0o600).map_err(unusable(&target))?;
+                }
+            } else {
+                self.create(&member)?;
+                self.rename(&source, &target)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn acquire(&mut self) -> Result<(), StartError> {
+        if self.lock.is_none() {
+            self.lock = lock(&self.fs, &self.dir.root)?;
+        }
+        Ok(())
+    }
+
+    fn record_in(&self, dir: &Path) -> Result<Option<Record>, StartError> {
+        let path = dir.join(PLAN);
+        if !self.exists(&path)? {
+            return Ok(None);
+        }
+        let read = || Ok::<_, io::Error>(serde_json::from_slice(&self.fs.read(&path)?)?);
+        read().map_err(unusable(&path))
+    }
+
+    fn replaced_in(&self, dir: &Path) -> Result<Vec<u64>, StartError> {
+        let number = |name: String| name.strip_prefix(REPLACED_PREFIX)?.parse().ok();
+        Ok(self.names_in(dir)?.into_iter().filter_map(number).collect())
+    }
+
+    fn names_in(&self, dir: &Path) -> Result<Vec<String>, StartError> {
+        match self.fs.read_dir(dir) {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            names => names.map_err(unusable(dir)),
+        }
+    }
+
+    fn is_volume(&self, dir: &Path) -> bool {
+        self.fs.working_dir().is_some() && is_link_or_mount(dir)
+    }
+
+    fn exists(&self, path: &Path) -> Result<bool, StartError> {
+        self.fs.exists(path).map_err(unusable(path))
+    }
+
+    fn create(&self, dir: &Path) -> Result<(), StartError> {
+        durable::create_dir_all(&*self.fs, dir, DIR_MODE).map_err(unusable(dir))
+    }
+
+    fn rename(&self, from: &Path, to: &Path) -> Result<(), StartError> {
+        (self.fs.rename(from, to))
+            .and_then(|()| self.fs.sync_dir(&parent_dir(to)))
+            .and_then(|()| self.fs.sync_dir(&parent_dir(from)))
+            .map_err(unusable(from))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,253 @@
+//! `varve recover`: plans and creates a new cluster after quorum loss or total loss (`docs/adr/0028-one-recovery-command.md`).
+use std::error::Error;
+use std::ffi::OsString;
+use std::io;
+use std::process::ExitCode;
+use std::time::SystemTime;
+
+use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use varve_state::Identity;
+use varve_state::directory::layout::DataDir;
+use varve_state::directory::replay::Scratch;
+use varve_state::disaster::{Chosen, NewCluster, Record, Request, Revision, Survey, Swap};
+use varve_vfs::owner;
+
+pub(super) use self::args::Args;
+use self::peers::{Peers, Verdict};
+use self::report::Report;
+use super::tell;
+use crate::config::{Config, EngineKind, Environment, InitialCluster, Parsed};
+use crate::start::archiving::nonce;
+
+mod args;
+mod peers;
+mod report;
+mod service;
+
+type Failure = Box<dyn Error>;
+
+pub(super) fn run(args: &[OsString]) -> ExitCode {
+    let args = match Args::read(args) {
+        Ok(args) => args,
+        Err(status) => return status,
+    };
+    match recover(&args) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
+            tell(
+                &mut io::stderr(),
+                &report::printable(&format!("varve recover: {error}")),
+            );
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn print(text: &str) {
+    tell(&mut io::stdout(), &report::printable(text));
+}
+
+fn recover(args: &Args) -> Result<(), Failure> {
+    let environment = Environment::of_process();
+    service::enter(args, &environment)?;
+    let Parsed::Run(run) = Config::parse(&args.member_flags, &environment)? else {
+        return Err("these flags do not start a member; see 'varve recover --help'".into());
+    };
+    let config = run.config;
+    if config.force_new_cluster {
+        return Err("the member's settings have force-new-cluster, with which every start would drop the other members; remove it".into());
+    }
+    let (fs, dir) = (
+        owner::preserving_fs(),
+        DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
+    );
+    if args.service.is_some() {
+        service::check_volumes(&config, &dir)?;
+    }
+    let mut swap = Swap::new(fs.clone(), dir.clone());
+    swap.check()?;
+    if let Some(record) = swap.pending()? {
+        if args.apply.as_ref() != Some(&record.id) {
+            print(&format!(
+                "Plan {} was interrupted while it replaced the member's files, and has to be finished.\nNext command: {}",
+                record.id,
+                args.to_apply(&record.id)
+            ));
+            return args
+                .apply
+                .as_ref()
+                .map_or(Ok(()), |_| Err("that is another plan".into()));
+        }
+        swap.finish(&record)?;
+        print(&record.report);
+        return Ok(());
+    }
+    if let Some(record) = swap
+        .latest()?
+        .filter(|it| args.apply.as_ref() == Some(&it.id))
+    {
+        swap.abandon()?;
+        print(&format!(
+            "Plan {} was applied earlier, with this result:\n{}",
+            record.id, record.report
+        ));
+        return Ok(());
+    }
+
+    let request = Request {
+        archive: config.archive.as_ref().map(|archive| archive.url.clone()),
+        keys: config.archive_keys()?,
+        sources: args.sources.clone(),
+        only: args.only.clone(),
+        target: args.target(),
+        timeline: args.timeline.clone(),
+        scratch: Scratch::new(fs.clone(), &std::env::temp_dir()),
+        fs,
+        dir,
+    };
+    let survey = Survey::read(&request);
+    let chosen = survey.choose();
+    let peers = Peers::ask(&config, &survey, chosen.as_ref().ok())?;
+    let mut report = Report::new(args, &config, &survey, &peers, swap.next_name()?);
+    let plan = match (
+        peers.verdict(&survey, chosen.as_ref().ok(), request.is_deliberate()),
+        chosen,
+    ) {
+        (Verdict::Stop(reason), _) | (Verdict::Recover, Err(reason)) => Err(reason),
+        (Verdict::Start(url), _) if args.apply.is_none() => {
+            print(&report.start_only(&url));
+            return Ok(());
+        }
+        (Verdict::Start(url), _) => Err(format!(
+            "{url} has already been recovered; start this member as usual"
+        )),
+        (Verdict::Join(url), _) => Ok((report.join(&url), None)),
+        (Verdict::Recover, Ok(chosen)) => {
+            let members = members(args, &config)?;
+            Ok((
+                report.recover(&chosen, &members, engine(&config, &survey)),
+                Some((chosen, members)),
+            ))
+        }
+    };
+    let (id, recovery) = plan.inspect_err(|_| print(&report.text()))?;
+    match &args.apply {
+        None => {
+            print(&format!(
+                "{}\nNext command: {}",
+                report.text(),
+                args.to_apply(&id)
+            ));
+            return Ok(());
+        }
+        Some(given) if *given != id => {
+            return Err(format!("plan {given} does not match the sources, the settings and the arguments; run the command without --apply for a new plan").into());
+        }
+        Some(_) => {}
+    }
+
+    let check_stopped = || {
+        service::check_stopped(args)?;
+        Peers::ask(&config, &survey, None)?.check_stopped(recovery.is_some())
+    };
+    check_stopped()?;
+    service::create_data_dir(args, &request.dir.root)?;
+    let root = swap.begin()?;
+    let prepare = || -> Result<Record, Failure> {
+        let result = match &recovery {
+            Some((chosen, members)) => build(args, &config, (&survey, chosen), members, &root)?,
+            None => String::new(),
+        };
+        // A large database takes long enough for a member to come back.
+        check_stopped()?;
+        Ok(Record {
+            id,
+            replaced: report.replaced().to_owned(),
+            report: result + &report.after_apply(),
+        })
+    };
+    let record = match prepare() {
+        Ok(record) => record,
+        Err(error) => {
+            let unchanged = format!("{error}. The member's files are unchanged");
+            return Err(swap
+                .abandon()
+                .map_or_else(
+                    |left| format!("{unchanged}, but {left}"),
+                    |()| unchanged.clone(),
+                )
+                .into());
+        }
+    };
+    (swap.commit(&record).and_then(|()| swap.finish(&record))).map_err(|error| {
+        format!("{error}. The member cannot start until you fix that and repeat this command")
+    })?;
+    print(&record.report);
+    Ok(())
+}
+
+/// The members of the new cluster.
+fn members(args: &Args, config: &Config) -> Result<InitialCluster, Failure> {
+    let listed = &config.initial_cluster;
+    if args.alone || config.discovery.is_some() || listed.urls(&config.name).is_none() {
+        return Ok(InitialCluster::single(
+            &config.name,
+            &config.initial_advertise_peer_urls,
+        ));
+    }
+    listed.verify(&config.name, &config.initial_advertise_peer_urls)?;
+    Ok(listed.clone())
+}
+
+fn engine(config: &Config, survey: &Survey<'_>) -> EngineKind {
+    (config.engine.or(survey.sources[0].engine)).unwrap_or(EngineKind::Btree)
+}
+
+/// Returns the result for the operator.
+fn build(
+    args: &Args,
+    config: &Config,
+    (survey, chosen): (&Survey<'_>, &Chosen<'_>),
+    members: &InitialCluster,
+    root: &std::path::Path,
+) -> Result<String, Failure> {
+    let now = SystemTime::UNIX_EPOCH
+        .elapsed()
+        .unwrap_or_default()
+        .as_micros();
+    let new = NewCluster {
+        identity: Identity::new(&config.name, members, &config.initial_cluster_token)?,
+        cluster_id: nonce()?.max(1),
+        revision: Revision::after(
+            survey.highest_revision(),
+            now.try_into()?,
+            args.bump_revision,
+        )?,
+        engine: engine(config, survey),
+    };
+    print(&format!("Copying {}", chosen.describe()));
+    let style =
+        ProgressStyle::with_template("{bytes} of about {total_bytes} {wide_bar} {elapsed}")?;
+    let bar = ProgressBar::new(chosen.bytes()).with_style(style);
+    let built = chosen.build(root, &new, &mut |bytes| bar.set_position(bytes));
+    bar.finish_and_clear();
+    let built = built?;
+    let mut lines = vec![format!(
+        "Recovered revision {} as cluster {:x}, which continues at revision {}. The database has {}.",
+        built.old_revision,
+        new.cluster_id,
+        built.revision,
+        HumanBytes(built.bytes)
+    )];
+    lines.extend(
+        built
+            .warnings
+            .iter()
+            .map(|warning| format!("Warning: {warning}.")),
+    );
+    lines.extend(report::over_quota(config, built.bytes));
+    if built.has_alarm {
+        lines.push("Warning: the data has an alarm, which blocks writes until you run `varvectl alarm disarm`.".to_owned());
+    }
+    Ok(lines.join("\n") + "\n")
+}

@@ -1,0 +1,287 @@
+//! Asks the members whether a recovery is needed, and whether this is the place for it.
+use std::collections::BTreeSet;
+use std::fmt;
+
+use varve_raftnode::membership::Cluster;
+use varve_state::disaster::{Chosen, Survey};
+
+use super::Failure;
+use crate::config::Config;
+use crate::peers::cluster_api::Grpc;
+use crate::peers::routes::{Early, Origin};
+use crate::start::enroll::roster::Roster;
+use crate::start::repair::survey::{Network as _, Reached, Response};
+use crate::start::repair::{HttpNetwork, Repair};
+use crate::start::{Storage, peer_access};
+
+#[derive(Debug)]
+pub(super) struct Peers {
+    /// Whether something responds at this member's own URLs.
+    own: State,
+    pub(super) others: Vec<Peer>,
+    /// Whether the URLs in `--join` lead to a quorum.
+    has_joinable_cluster: bool,
+}
+
+#[derive(Debug)]
+pub(super) struct Peer {
+    pub(super) name: String,
+    pub(super) state: State,
+}
+
+#[derive(Debug)]
+pub(super) enum State {
+    /// It may be stopped, lost, or serving behind a partition.
+    NotExamined(String),
+    /// It waits for a cluster.
+    Empty,
+    /// It belongs to a restored cluster in which this member has never run.
+    Recovered { cluster_id: u64 },
+    /// It runs or is starting, and has data.
+    Old(Old),
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Old {
+    has_quorum: bool,
+    cluster_id: Option<u64>,
+    /// The term and the index of its last entry, or 0 where it does not report them.
+    end: (u64, u64),
+    /// Whether its committed entries differ from the chosen data's.
+    differs: bool,
+}
+
+/// Each peer is named as in [`Peer::name`].
+pub(super) enum Verdict {
+    Recover,
+    /// That peer was recovered, and this member has files from before.
+    Join(String),
+    /// That peer was recovered, and this member is ready to join it.
+    Start(String),
+    Stop(String),
+}
+
+const REJOIN: &str = "This member needs no recovery: start it with --auto-rejoin, or replace it ('Replace a failed member' in the guide). \
+    To discard the cluster's data on purpose, stop all members first";
+
+impl Peers {
+    /// Asks the members in the settings and in the member's own files. A source from elsewhere may list another cluster's.
+    pub(super) fn ask(
+        config: &Config,
+        survey: &Survey<'_>,
+        chosen: Option<&Chosen<'_>>,
+    ) -> Result<Self, Failure> {
+        let mut members = vec![(config.name.clone(), config.peer_urls())];
+        let mut seen: BTreeSet<_> = config.peer_urls().into_iter().collect();
+        let configured = config
+            .initial_cluster
+            .iter()
+            .map(|(name, urls)| (name.clone(), urls.clone()));
+        let stored = survey.own_members().into_iter().flat_map(Cluster::members);
+        for (name, mut urls) in
+            configured.chain(stored.map(|it| (it.name.clone(), it.peer_urls.clone())))
+        {
+            urls.retain(|url| seen.insert(url.clone()));
+            members.extend((!urls.is_empty()).then_some((name, urls)));
+        }
+
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()?;
+        let (idle, (_, _, client)) = (
+            |_| Box::pin(std::future::pending()) as _,
+            peer_access(config)?,
+        );
+        let network = HttpNetwork::new(
+            &Repair::new(config, &Storage::default()),
+            client,
+            runtime.handle(),
+            &idle,
+        );
+        let urls: Vec<_> = members.iter().map(|(_, urls)| urls.clone()).collect();
+        // With a commit index of 0, a peer reads only the beginning of its WAL.
+        let responses = network.ask(&urls, chosen.map_or(0, |it| it.committed().index).max(1));
+        let running = responses
+            .iter()
+            .filter(|it| matches!(it, Response::Running(_)))
+            .count();
+        let peers = members
+            .iter()
+            .zip(responses)
+            .map(|((name, urls), response)| Peer {
+                name: format!("{name} ({})", urls.join(", "))
+                    .trim_start()
+                    .to_owned(),
+                state: State::of(response, running, chosen),
+            });
+        let mut others: Vec<_> = peers.collect();
+        Ok(Self {
+            own: others.remove(0).state,
+            others,
+            has_joinable_cluster: config.join.is_some()
+                && network
+                    .block_on(Roster::fetch(config, &Grpc(config)))
+                    .is_ok(),
+        })
+    }
+
+    pub(super) fn verdict(
+        &self,
+        survey: &Survey<'_>,
+        chosen: Option<&Chosen<'_>>,
+        is_deliberate: bool,
+    ) -> Verdict {
+        let own = &survey.sources[0];
+        if own.is_in_use || !matches!(self.own, State::NotExamined(_)) {
+            return Verdict::Stop(match self.own {
+                State::Old(Old { has_quorum: true, .. }) => {
+                    "this member is running, and a quorum serves. To discard the cluster's data on purpose, stop all members first"
+                }
+                _ => "this member is running; stop it first",
+            }.to_owned());
+        }
+        for Peer { name, state } in &self.others {
+            match state {
+                State::Recovered { .. } if is_deliberate => {
+                    return Verdict::Stop(format!(
+                        "{name} has already been recovered. To recover again, stop it first"
+                    ));
+                }
+                State::Recovered { cluster_id }
+                    if own.is_empty() || own.cluster_id == Some(*cluster_id) =>
+                {
+                    return Verdict::Start(name.clone());
+                }
+                State::Recovered { .. } => return Verdict::Join(name.clone()),
+                _ => {}
+            }
+        }
+        if let Some((name, _)) = self.old().find(|(_, old)| old.has_quorum) {
+            return Verdict::Stop(format!("{name} serves with a quorum. {REJOIN}"));
+        }
+        if self.has_joinable_cluster {
+            return Verdict::Stop(format!(
+                "the members in --join serve with a quorum. {REJOIN}"
+            ));
+        }
+        for (name, old) in self.old().filter(|_| !is_deliberate) {
+            let ids = chosen.and_then(Chosen::cluster_id).zip(old.cluster_id);
+            let (term, index) = chosen.map_or((0, 0), Chosen::end);
+            let is_ahead = old.end > (term, index) || old.end.0 == 0 && old.end.1 > index;
+            if old.differs || ids.is_some_and(|(a, b)| a != b) {
+                return Verdict::Stop(format!(
+                    "{name} belongs to another history. Stop it and run this command there too, and then choose with --use SOURCE"
+                ));
+            } else if is_ahead {
+                return Verdict::Stop(format!(
+                    "{name} may have later writes. Stop it, and run this command there. To go without its data, pass --use SOURCE"
+                ));
+            }
+        }
+        Verdict::Recover
+    }
+
+    /// Fails if this member runs, or before a recovery, any member that has data.
+    pub(super) fn check_stopped(&self, is_recovery: bool) -> Result<(), Failure> {
+        let has_data = |peer: &&Peer| is_recovery && peer.state.has_data();
+        match self.others.iter().find(has_data) {
+            _ if !matches!(self.own, State::NotExamined(_)) => {
+                Err("this member is running; stop it first".into())
+            }
+            Some(peer) => Err(format!("{} is running; stop it first", peer.name).into()),
+            None if is_recovery && self.has_joinable_cluster => {
+                Err("the members in --join serve with a quorum".into())
+            }
+            None => Ok(()),
+        }
+    }
+
+    fn old(&self) -> impl Iterator<Item = (&str, &Old)> {
+        self.others.iter().filter_map(|peer| match &peer.state {
+            State::Old(old) => Some((&*peer.name, old)),
+            _ => None,
+        })
+    }
+}
+
+impl State {
+    /// `running` is the number of members that run.
+    fn of(response: Response, running: usize, chosen: Option<&Chosen<'_>>) -> Self {
+        match response {
+            Response::Failed(error) => Self::NotExamined(error),
+            Response::Early(Early::NoData) => Self::Empty,
+            Response::Early(Early::Unknown | Early::HasRun(_)) => Self::Old(Old::default()),
+            Response::Early(Early::HasLog(starting))
+                if starting.origin == Origin::Restored && starting.token.is_none() =>
+            {
+                Self::Recovered {
+                    cluster_id: starting.cluster_id,
+                }
+            }
+            Response::Early(Early::HasLog(starting)) => Self::Old(Old {
+                cluster_id: Some(starting.cluster_id),
+                end: (0, starting.last_index),
+                ..Old::default()
+            }),
+            Response::Running(reached) => Self::of_running(&reached, running, chosen),
+        }
+    }
+
+    fn of_running(reached: &Reached, running: usize, chosen: Option<&Chosen<'_>>) -> Self {
+        let cluster_id = reached.cluster_id;
+        let is_awaited = reached
+            .listed
+            .as_ref()
+            .is_some_and(|own| own.client_urls.is_empty());
+        let voters = reached.members.iter().filter(|it| !it.is_learner).count();
+        match &reached.history {
+            Some(history) if history.origin == Origin::Restored && is_awaited => {
+                Self::Recovered { cluster_id }
+            }
+            Some(history) => Self::Old(Old {
+                has_quorum: history.is_current,
+                cluster_id: Some(cluster_id),
+                end: (history.last_term, history.last_index),
+                differs: history
+                    .anchor
+                    .zip(chosen)
+                    .is_some_and(|(anchor, chosen)| chosen.contradicts(anchor)),
+            }),
+            // etcd does not report its quorum.
+            None => Self::Old(Old {
+                has_quorum: running > voters / 2,
+                cluster_id: Some(cluster_id),
+                ..Old::default()
+            }),
+        }
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        matches!(self, Self::Old(_) | Self::Recovered { .. })
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotExamined(error) => write!(f, "not examined: {error}"),
+            Self::Empty => f.write_str("running, empty"),
+            Self::Recovered { cluster_id } => {
+                write!(f, "running, recovered as cluster {cluster_id:x}")
+            }
+            Self::Old(Old {
+                has_quorum: true, ..
+            }) => f.write_str("running, with a quorum"),
+            Self::Old(Old { end: (_, 0), .. }) => {
+                f.write_str("running, but not examined: it does not report its log")
+            }
+            Self::Old(Old {
+                end: (0, index), ..
+            }) => write!(f, "running, at index {index}"),
+            Self::Old(Old {
+                end: (term, index), ..
+            }) => write!(f, "running, at term {term}, index {index}"),
+        }
+    }
+}

@@ -1,0 +1,257 @@
+//! The plan in words. Its ID is a digest of everything that decides the result.
+use indicatif::HumanBytes;
+use sha2::{Digest as _, Sha256};
+use varve_raftnode::membership::Cluster;
+use varve_state::directory::advice::absolute;
+use varve_state::directory::shell;
+use varve_state::disaster::{Chosen, Survey};
+
+use super::args::Args;
+use super::peers::{Peers, State};
+use crate::config::{Config, EngineKind, InitialCluster};
+
+pub(super) struct Report<'a> {
+    args: &'a Args,
+    config: &'a Config,
+    survey: &'a Survey<'a>,
+    peers: &'a Peers,
+    replaced: String,
+    lines: Vec<String>,
+    /// The steps that follow the apply.
+    later_steps: Vec<String>,
+}
+
+/// Names and paths come from files and peers, and must not control the terminal.
+pub(super) fn printable(text: &str) -> String {
+    let escape = |c: char| match c {
+        c if c.is_control() && c != '\n' => c.escape_default().to_string(),
+        c => c.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
+pub(super) fn over_quota(config: &Config, bytes: u64) -> Option<String> {
+    let quota = config.quota_bytes().filter(|quota| bytes >= *quota)?;
+    Some(format!(
+        "Warning: {} exceeds the quota of {}, so writes would fail. Start all members with a --quota-backend-bytes above {bytes}.",
+        HumanBytes(bytes),
+        HumanBytes(quota)
+    ))
+}
+
+impl<'a> Report<'a> {
+    /// `replaced` names the directories for the member's old files.
+    pub(super) fn new(
+        args: &'a Args,
+        config: &'a Config,
+        survey: &'a Survey<'a>,
+        peers: &'a Peers,
+        replaced: String,
+    ) -> Self {
+        let mut lines = vec![format!("Sources of member {}", config.name)];
+        for source in &survey.sources {
+            let unused = if source.is_allowed { "" } else { " (not used)" };
+            lines.push(format!("  {}{unused}", source.name));
+            let time = source.time.iter().map(|time| format!("as of {time}"));
+            lines.extend(
+                source
+                    .findings
+                    .iter()
+                    .cloned()
+                    .chain(time)
+                    .map(|line| format!("    {line}")),
+            );
+        }
+        if !peers.others.is_empty() {
+            lines.push("Other members".to_owned());
+            lines.extend(
+                peers
+                    .others
+                    .iter()
+                    .map(|peer| format!("  {}: {}", peer.name, peer.state)),
+            );
+        }
+        Self {
+            args,
+            config,
+            survey,
+            peers,
+            replaced,
+            lines,
+            later_steps: Vec::new(),
+        }
+    }
+
+    pub(super) fn text(&self) -> String {
+        self.lines.join("\n")
+    }
+
+    pub(super) fn replaced(&self) -> &str {
+        &self.replaced
+    }
+
+    pub(super) fn after_apply(&self) -> String {
+        let steps = self.later_steps.iter().map(|step| format!("\n  {step}"));
+        format!(
+            "Any old files are in {}.\nNext steps{}",
+            self.replaced_paths(),
+            steps.collect::<String>()
+        )
+    }
+
+    pub(super) fn start_only(&self, peer: &str) -> String {
+        format!(
+            "{}\n{peer} has been recovered, and this member needs no change. {}",
+            self.text(),
+            self.start()
+        )
+    }
+
+    /// Returns the plan's ID.
+    pub(super) fn join(&mut self, peer: &str) -> String {
+        self.later_steps = vec![self.start()];
+        let plan = vec![
+            format!(
+                "Empty this member, so that it gets its data from {peer}, which has been recovered."
+            ),
+            "Writes that only this member has are not recovered.".to_owned(),
+        ];
+        self.add_plan(plan, Vec::new(), "")
+    }
+
+    /// Returns the plan's ID.
+    pub(super) fn recover(
+        &mut self,
+        chosen: &Chosen<'_>,
+        members: &InitialCluster,
+        engine: EngineKind,
+    ) -> String {
+        let mut plan = vec![
+            format!("Use {}.", chosen.describe()),
+            "Writes that none of these sources has are lost.".to_owned(),
+        ];
+        plan.extend(chosen.notes());
+        plan.push(format!(
+            "Create a new cluster of {members}, and a {engine} database on this member."
+        ));
+        let highest = self.survey.highest_revision();
+        plan.push(format!("Continue above revision {highest}, and compact the history, so that clients resynchronize."));
+        plan.extend(
+            self.config
+                .archive
+                .iter()
+                .map(|archive| format!("Supersede the history in {}.", archive.url)),
+        );
+        plan.extend(over_quota(self.config, chosen.bytes()));
+
+        let is_listed = |urls: &[String]| {
+            members
+                .iter()
+                .any(|(_, new)| new.iter().any(|url| urls.contains(url)))
+        };
+        let voters = chosen
+            .members()
+            .into_iter()
+            .chain(self.survey.own_members())
+            .flat_map(Cluster::voters);
+        let configured = self.config.initial_cluster.iter().map(|(_, urls)| urls);
+        let drops_members = voters
+            .map(|it| &it.peer_urls)
+            .chain(configured)
+            .any(|urls| !is_listed(urls))
+            || self.config.join.is_some() && members.len() == 1;
+        if drops_members {
+            plan.push("Warning: the old cluster has members that the new one lacks. If they return, both clusters can serve.".to_owned());
+        }
+
+        let mut first = Vec::new();
+        let names = |test: fn(&State) -> bool| {
+            let matching = self.peers.others.iter().filter(|peer| test(&peer.state));
+            Some(
+                matching
+                    .map(|peer| &*peer.name)
+                    .collect::<Vec<_>>()
+                    .join(", "),
+            )
+            .filter(|it| !it.is_empty())
+        };
+        first.extend(names(State::has_data).map(|names| format!("Stop {names}.")));
+        first.extend(names(|state| matches!(state, State::NotExamined(_))).map(|names| {
+            format!("Make sure that these are stopped: {names}. Run this command on each that has data, and apply the plan with the highest term, then index.")
+        }));
+        self.later_steps = vec![self.start()];
+        if members.len() > 1 {
+            let wait = if self.config.auto_rejoin {
+                "all of them"
+            } else {
+                "a majority"
+            };
+            self.later_steps.push(format!(
+                "Then start the other members as usual. On one that still has data, first run `varve recover`, which moves it aside. The cluster needs {wait} to start."
+            ));
+        }
+        if drops_members {
+            let urls: Vec<_> = self
+                .config
+                .advertise_client_urls
+                .iter()
+                .map(ToString::to_string)
+                .collect();
+            self.later_steps.push(format!(
+                "To add a member, start it empty, with --join {}",
+                shell::word(urls.join(",").as_bytes())
+            ));
+        }
+        self.add_plan(plan, first, &self.config.initial_cluster_token)
+    }
+
+    /// The peers are not part of the ID, because the first steps stop them.
+    fn add_plan(&mut self, mut plan: Vec<String>, first_steps: Vec<String>, token: &str) -> String {
+        plan.push(format!(
+            "Move this member's files to {}.",
+            self.replaced_paths()
+        ));
+        let sources = self.survey.sources.iter();
+        let sources: Vec<_> = sources
+            .map(|it| (&it.name, &it.findings, it.ends().collect::<Vec<_>>()))
+            .collect();
+        let digest = Sha256::digest(format!("{:?}", (sources, &plan, token, self.args.words())));
+        let id: Vec<_> = digest
+            .iter()
+            .take(6)
+            .map(|byte| format!("{byte:02x}"))
+            .collect();
+        let id = id.concat();
+        self.lines.push(format!("Plan {id}"));
+        self.lines
+            .extend(plan.iter().map(|line| format!("  {line}")));
+        self.lines.push("Steps".to_owned());
+        let apply = "Apply the plan with the command below.".to_owned();
+        let steps = first_steps.iter().chain([&apply]).chain(&self.later_steps);
+        self.lines.extend(
+            steps
+                .zip(1..)
+                .map(|(step, number)| format!("  {number}. {step}")),
+        );
+        id
+    }
+
+    fn replaced_paths(&self) -> String {
+        let dirs = [&self.config.data_dir]
+            .into_iter()
+            .chain(&self.config.wal_dir);
+        let paths = dirs.map(|dir| absolute(&dir.join(&self.replaced)).display().to_string());
+        paths.collect::<Vec<_>>().join(" and ")
+    }
+
+    fn start(&self) -> String {
+        match &self.args.service {
+            // The start job of a member waits for a quorum.
+            Some(unit) => format!(
+                "Start this member: sudo systemctl start --no-block {}",
+                shell::word(unit.as_bytes())
+            ),
+            None => "Start this member as usual.".to_owned(),
+        }
+    }
+}
