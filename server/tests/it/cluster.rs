@@ -36,6 +36,7 @@ mod processes;
 mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]
 mod proxy;
+mod recover;
 mod refusals;
 mod rejoin;
 mod remedies;

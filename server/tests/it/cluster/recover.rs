@@ -1,0 +1,388 @@
+//! `varve recover`, with the members' own flags and the commands that it prints.
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use varve_testkit::{member_args, program};
+
+use super::group::{Group, field, wait_for};
+use super::operator::{copy_dir, save, value, wipe};
+use super::repair::{VALUE, failed_start, flip};
+use crate::harness::{binary, require_varve};
+
+fn archive(group: &Group) -> PathBuf {
+    group.dir.path().join("archive")
+}
+
+fn archive_url(group: &Group) -> String {
+    format!("file://{}", archive(group).display())
+}
+
+fn cluster(members: usize, has_archive: bool, flags: &[&str]) -> Group {
+    require_varve();
+    let mut group = Group::new(vec![binary(); members]).unwrap();
+    group.flags = flags.iter().map(ToString::to_string).collect();
+    if has_archive {
+        std::fs::create_dir(archive(&group)).unwrap();
+        let flags = [
+            format!("--archive={}", archive_url(&group)),
+            "--archive-lag=200ms".to_owned(),
+        ];
+        group.flags.extend(flags);
+    }
+    for seat in 0..members {
+        group.seats[seat].data_dir = group.dir.path().join(format!("it's $(m{seat})"));
+    }
+    group.start_all();
+    group.ctl(&[0], &["put", "account", VALUE]);
+    group.equal_hashes();
+    group
+}
+
+fn all(group: &Group) -> Vec<usize> {
+    (0..group.seats.len()).collect()
+}
+
+/// Returns both outputs.
+#[track_caller]
+fn finish(command: &mut Command, code: i32) -> String {
+    let output = command.output().unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{text}");
+    text
+}
+
+#[track_caller]
+fn plan(group: &Group, seat: usize, args: &[&str], code: i32) -> String {
+    let member = &group.seats[seat];
+    let mut command = Command::new(&member.program.path);
+    command
+        .current_dir(group.dir.path())
+        .arg("recover")
+        .args(member_args(
+            &member.name,
+            &member.data_dir,
+            &member.client_url(),
+            &member.peer_url(),
+        ))
+        .args(["--initial-cluster", &group.initial_cluster(&all(group))])
+        .arg("--initial-cluster-token=tkn")
+        .args(group.flags.iter().chain(&member.flags))
+        .args(args);
+    finish(&mut command, code)
+}
+
+#[track_caller]
+fn refuses(group: &Group, seat: usize, args: &[&str], cause: &str) -> String {
+    let text = plan(group, seat, args, 1);
+    assert!(
+        text.contains(cause) && !text.contains("Next command"),
+        "{text}"
+    );
+    text
+}
+
+#[track_caller]
+fn apply(plan: &str, code: i32) -> String {
+    let (_, line) = plan.rsplit_once("Next command: ").expect(plan);
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &format!(r#"varve() {{ "$VARVE" "$@"; }}; {line}"#)]);
+    finish(shell.env("VARVE", binary().path).current_dir("/"), code)
+}
+
+/// Starts the recovered member and then the others, with unchanged flags.
+fn start_from(group: &mut Group, first: usize) {
+    let members = all(group);
+    group.start(first, &members, "new");
+    wait_for("the recovered member to listen", || {
+        let address = (group.seats[first].address, crate::harness::PEER_PORT);
+        varve_testkit::HttpRequest::get("/members")
+            .send(address)
+            .ok()
+    });
+    for &seat in members.iter().filter(|seat| **seat != first) {
+        group.start(seat, &members, "new");
+    }
+    for seat in members {
+        group.wait_healthy(seat);
+    }
+}
+
+/// Recovers from the first member, and returns the plan.
+#[track_caller]
+fn recover(group: &mut Group, args: &[&str]) -> String {
+    let plan = plan(group, 0, args, 0);
+    apply(&plan, 0);
+    start_from(group, 0);
+    plan
+}
+
+fn header(group: &Group, seat: usize, name: &str) -> u64 {
+    field(&group.ctl(&[seat], &["get", "account", "-w=json"]), name).unwrap()
+}
+
+/// Waits until the archive restores the member's state without `--timeline`.
+fn wait_archived(group: &Group, seat: usize) {
+    let expected = format!("OK: restored revision {} ", header(group, seat, "revision"));
+    let mut verify = Command::new(program("varveutl"));
+    verify.args(["archive", "verify", "--from", &archive_url(group)]);
+    wait_for(&expected, || {
+        let output = verify.output().unwrap();
+        String::from_utf8_lossy(&output.stdout)
+            .contains(&expected)
+            .then_some(())
+    });
+}
+
+fn snap(group: &Group) -> PathBuf {
+    group.seats[0].data_dir.join("member/snap")
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().unwrap()
+}
+
+#[test]
+fn an_archive_that_is_ahead_of_the_survivor_wins_and_no_revision_repeats() {
+    for flags in [
+        ["--auto-rejoin=true", "--backend=btree"],
+        ["--auto-rejoin=false", "--backend=lsm"],
+    ] {
+        let mut group = cluster(3, true, &flags);
+        let old_id = header(&group, 0, "cluster_id");
+        group.seats[0].stop();
+        group.ctl_at_last(&[1], &["put", "later", "x"]);
+        let seen = header(&group, 1, "revision");
+        wait_archived(&group, 1);
+        wipe(&mut group, 1);
+        wipe(&mut group, 2);
+
+        let plan = recover(&mut group, &[]);
+        assert!(
+            plan.contains(&format!("Use {}", archive_url(&group))),
+            "{plan}"
+        );
+        assert_eq!(plan.matches("not examined").count(), 2, "{plan}");
+        assert_eq!(value(&group, 2, "later"), "x");
+        assert_ne!(header(&group, 2, "cluster_id"), old_id);
+        let resumed = group.ctl_fails(&[1], &["watch", "later", &format!("--rev={}", seen + 1)]);
+        assert!(resumed.contains("compacted"), "{resumed}");
+        group.ctl(&[1], &["put", "new", "x"]);
+        wait_archived(&group, 0);
+    }
+}
+
+#[test]
+fn the_peers_decide_whether_and_where_to_recover() {
+    let mut group = cluster(3, false, &[]);
+    refuses(&group, 0, &[], "a quorum serves");
+    group.seats[0].stop();
+    group.ctl_at_last(&[1], &["put", "later", "x"]);
+    refuses(&group, 0, &[], "--auto-rejoin");
+    wipe(&mut group, 2);
+    refuses(&group, 0, &[], "may have later writes");
+    let stale = plan(&group, 0, &["--use", text(&group.seats[0].data_dir)], 0);
+    assert!(apply(&stale, 1).contains("is running; stop it first"));
+
+    group.seats[1].stop();
+    apply(&plan(&group, 1, &[], 0), 0);
+    group.start(1, &[0, 1, 2], "new");
+    wait_for("the recovered member", || group.seats[1].metrics());
+    assert!(apply(&stale, 1).contains("already been recovered"));
+    assert!(plan(&group, 2, &[], 0).contains("needs no change"));
+    let join = plan(&group, 0, &[], 0);
+    assert!(join.contains("Empty this member"), "{join}");
+    apply(&join, 0);
+    assert!(
+        group.seats[0]
+            .data_dir
+            .join("before-recovery-1/snap")
+            .is_dir()
+    );
+    for seat in [0, 2] {
+        group.start(seat, &[0, 1, 2], "new");
+        assert_eq!(value(&group, seat, "later"), "x");
+    }
+}
+
+#[test]
+fn a_corrupt_database_is_rebuilt_from_the_wal_and_a_base() {
+    // Without a base, then on a snapshot, then on the archive.
+    let mut group = cluster(1, false, &["--backend=btree"]);
+    let corrupt = |group: &mut Group, key| {
+        group.ctl(&[0], &["put", key, "x"]);
+        group.seats[0].stop();
+        assert!(flip(&snap(group)) > 0);
+    };
+    corrupt(&mut group, "first");
+    assert!(recover(&mut group, &[]).contains("Use the WAL of"));
+
+    group.ctl(&[0], &["put", "saved", "x"]);
+    let backup = save(&group);
+    corrupt(&mut group, "second");
+    refuses(&group, 0, &[], "no source has usable data");
+    assert!(recover(&mut group, &[text(&backup)]).contains("backup with the WAL of"));
+
+    group.seats[0].stop();
+    std::fs::create_dir(archive(&group)).unwrap();
+    group
+        .flags
+        .push(format!("--archive={}", archive_url(&group)));
+    group.restart(0);
+    group.ctl(&[0], &["put", "archived", "x"]);
+    wait_archived(&group, 0);
+    group.seats[0].stop();
+    let flag = group.flags.pop().unwrap();
+    group.restart(0);
+    corrupt(&mut group, "third");
+    group.flags.push(flag);
+    assert!(recover(&mut group, &[]).contains("archive with the WAL of"));
+    for key in ["first", "second", "third"] {
+        assert_eq!(value(&group, 0, key), "x", "{key}");
+    }
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    wait_archived(&group, 0);
+}
+
+#[test]
+fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
+    let dir = crate::harness::scratch();
+    let wal = dir.path().join("wal");
+    let mut group = cluster(1, false, &[&format!("--wal-dir={}", wal.display())]);
+    group.seats[0].stop();
+    let hidden = dir.path().join("unmounted");
+    std::fs::rename(snap(&group), &hidden).unwrap();
+    refuses(&group, 0, &[], "may only be unmounted");
+    std::fs::rename(&hidden, snap(&group)).unwrap();
+
+    assert!(flip(&wal) > 0);
+    assert!(recover(&mut group, &[]).contains("WAL: corrupt"));
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    assert!(
+        wal.join("before-recovery-1/0000000000000000-0000000000000000.wal")
+            .is_file()
+    );
+}
+
+#[test]
+fn a_fork_or_an_unreadable_source_is_left_to_the_operator() {
+    let mut group = cluster(1, false, &[]);
+    let (own, fork) = (
+        group.seats[0].data_dir.clone(),
+        group.dir.path().join("fork"),
+    );
+    group.seats[0].stop();
+    copy_dir(&own, &fork);
+    // An older copy is no fork.
+    group.restart(0);
+    group.ctl(&[0], &["put", "side", "own"]);
+    group.seats[0].stop();
+    assert!(plan(&group, 0, &["fork"], 0).contains(&format!("Use {}", own.display())));
+
+    group.seats[0].data_dir.clone_from(&fork);
+    group.restart(0);
+    group.ctl(&[0], &["put", "side", "fork"]);
+    group.seats[0].stop();
+    group.seats[0].data_dir = own;
+    refuses(&group, 0, &["fork"], "belong to different histories");
+    refuses(&group, 0, &["missing.db"], "failed to read");
+    refuses(
+        &group,
+        0,
+        &[&format!("--archive={}", archive_url(&group))],
+        "failed to read file://",
+    );
+    recover(&mut group, &["--use", "fork"]);
+    assert_eq!(value(&group, 0, "side"), "fork");
+}
+
+#[test]
+fn a_rewind_and_a_snapshot_each_supersede_the_archived_history() {
+    let mut group = cluster(1, true, &[]);
+    let (backup, good) = (save(&group), header(&group, 0, "revision"));
+    wait_archived(&group, 0);
+    group.ctl(&[0], &["del", "account"]);
+    wait_archived(&group, 0);
+    group.seats[0].stop();
+    refuses(
+        &group,
+        0,
+        &["--to-revision=99"],
+        "cannot restore revision 99",
+    );
+    recover(&mut group, &[&format!("--to-revision={good}")]);
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    group.ctl(&[0], &["put", "later", "x"]);
+    wait_archived(&group, 0);
+    let seen = header(&group, 0, "revision");
+
+    // The files from before the rewind are no reason to stop, and are not chosen.
+    group.seats[0].stop();
+    let old = group.seats[0].data_dir.join("before-recovery-1");
+    let listed = plan(&group, 0, &[text(&old)], 0);
+    assert!(
+        !listed.contains(&format!("Use {}", old.display())),
+        "{listed}"
+    );
+
+    std::fs::remove_dir_all(&group.seats[0].data_dir).unwrap();
+    finish(Command::new("gzip").arg(&backup), 0);
+    recover(&mut group, &["--use", "backup.gz"]);
+    assert_eq!(
+        (&*value(&group, 0, "account"), &*value(&group, 0, "later")),
+        (VALUE, "")
+    );
+    assert!(header(&group, 0, "revision") > seen);
+    wait_archived(&group, 0);
+}
+
+#[test]
+fn only_the_printed_plan_is_applied_and_only_once() {
+    let mut group = cluster(1, false, &[]);
+    let backup = save(&group);
+    group.seats[0].stop();
+    let outdated = plan(&group, 0, &[], 0);
+    group.restart(0);
+    group.ctl(&[0], &["put", "later", "x"]);
+    group.seats[0].stop();
+    assert!(apply(&outdated, 1).contains("does not match"));
+    assert!(flip(&backup) > 0);
+    refuses(&group, 0, &["--use=backup"], "SHA-256");
+    refuses(&group, 0, &["--force-new-cluster"], "remove it");
+    assert!(plan(&group, 0, &["--quota-backend-bytes=1000"], 0).contains("exceeds the quota"));
+
+    // This is what a run leaves that is killed during the copy.
+    let current = plan(&group, 0, &[], 0);
+    std::fs::create_dir_all(group.seats[0].data_dir.join("tmp.recover/new/tmp.member")).unwrap();
+    assert!(failed_start(&mut group, 0).contains("was interrupted"));
+    apply(&current, 0);
+    group.restart(0);
+    group.ctl(&[0], &["put", "last", "x"]);
+    group.seats[0].stop();
+    assert!(apply(&current, 0).contains("was applied earlier"));
+    group.restart(0);
+    assert_eq!(
+        (&*value(&group, 0, "later"), &*value(&group, 0, "last")),
+        ("x", "x")
+    );
+}
+
+#[test]
+fn a_member_can_serve_alone_and_keeps_its_v2_keys() {
+    let mut group = cluster(3, false, &["--compat-version=3.5", "--enable-v2"]);
+    let address = (group.seats[0].address, crate::harness::CLIENT_PORT);
+    let put = varve_testkit::HttpRequest::new("PUT", "/v2/keys/old?value=kept");
+    assert!(put.send(address).unwrap().text().contains("kept"));
+    group.seats[0].stop();
+    wipe(&mut group, 1);
+    wipe(&mut group, 2);
+    let alone = plan(&group, 0, &["--alone"], 0);
+    assert!(
+        alone.contains("both clusters can serve") && alone.contains("--join"),
+        "{alone}"
+    );
+    apply(&alone, 0);
+    group.start(0, &[0, 1, 2], "new");
+    assert_eq!(value(&group, 0, "account"), VALUE);
+    let kept = crate::harness::get(address.0, "/v2/keys/old");
+    assert!(kept.is_some_and(|body| body.contains("kept")));
+}
