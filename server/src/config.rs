@@ -30,6 +30,7 @@ mod join;
 mod limits;
 mod passwords;
 mod proxy_variables;
+mod recover_command;
 mod tls;
 mod traces;
 
@@ -40,8 +41,8 @@ use std::time::Duration;
 use varve_settings::flags::Flags;
 use varve_settings::gates::Gates;
 use varve_settings::sources::{self, Request};
+use varve_state::directory::advice;
 use varve_state::directory::layout::DataDir;
-use varve_state::directory::{advice, shell};
 
 pub use archive::ArchiveConfig;
 pub(crate) use automation::Automation;
@@ -264,8 +265,9 @@ pub(crate) struct Origin {
     file: Option<PathBuf>,
     /// Names of the flags that override the file's keys.
     overrides: Vec<String>,
-    /// `--certs-dir` and `--advertise-host`.
-    shorthands: Option<(String, String)>,
+    /// Whether they have `force-new-cluster`, even if this start ignores it.
+    pub(crate) is_forced: bool,
+    invocation: recover_command::Invocation,
 }
 
 /// Equal settings print the same, whatever their origin.
@@ -362,8 +364,9 @@ impl Config {
                     return Ok(Parsed::Print(command.render_long_help().to_string()));
                 }
             };
-        let config = build::build(flags, environment.default_host, &mut warnings)
+        let mut config = build::build(flags, environment.default_host, &mut warnings)
             .map_err(passwords::mask_error)?;
+        config.origin.invocation = recover_command::Invocation::new(args, environment);
         warnings.extend(proxy_variables::warning(
             &config.initial_cluster,
             environment,
@@ -381,19 +384,12 @@ impl Config {
     pub(crate) fn subject(&self) -> advice::Subject {
         let dir = DataDir::new(&self.data_dir, self.wal_dir.as_deref());
         let token = Some(&*self.initial_cluster_token);
-        let url = self
-            .archive
-            .as_ref()
-            .map(|it| shell::word(it.url.as_bytes()));
-        let key_file = self.archive_key_file.as_deref().map(shell::path);
         advice::Subject {
-            archive_flags: shell::flags([("from", url), ("archive-key-file", key_file)]),
+            recover: self.origin.invocation.recover_command(&self.name),
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
             config_file: self.origin.file.as_deref().map(advice::absolute),
             overrides: self.origin.overrides.clone(),
-            shorthands: (self.origin.shorthands.clone())
-                .map(|(dir, host)| (advice::absolute(dir.as_ref()), host)),
-            ..advice::subject(&dir, &self.name, &self.peer_urls(), token)
+            ..advice::subject(&dir, token)
         }
     }
 

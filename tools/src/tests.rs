@@ -210,6 +210,10 @@ fn every_suggested_command_parses() {
     for (_, line, _) in GUESSES {
         let mut words = line.split(' ').map(str::to_owned);
         let outcome = match &*words.next().unwrap() {
+            "varve" if line.starts_with("varve recover ") => {
+                find(&all_programs(), "varve recover");
+                continue;
+            }
             "varve" => {
                 let args: Vec<_> = words.map(|it| it.replace("HOST", "a.invalid")).collect();
                 let parsed =

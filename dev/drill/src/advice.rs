@@ -14,6 +14,8 @@ const PANIC: &str = "panicked at";
 const DATABASE: &str = "Database corruption";
 const WAL: &str = "WAL corruption";
 const REPLACEMENT: &str = "Replace a failed member";
+const RECOVERY: &str = "Recover a cluster";
+/// The runbook of 0.4 and earlier.
 const QUORUM_LOSS: &str = "Recovering from quorum loss";
 const DIFFERENT_DATA: &str = "Members have different data";
 /// The guide's step for a cluster without an intact member.
@@ -103,6 +105,8 @@ pub(crate) struct Advice {
     pub(crate) blames_files: bool,
     /// The first of several timelines, from which the operator has to choose the `NAME` in a command.
     pub(crate) timeline: Option<String>,
+    /// The shell command that prints a plan of `varve recover`.
+    pub(crate) recover: Option<String>,
     /// Complete `varveutl` commands. A runbook's has the placeholder `DATA_DIR`.
     pub(crate) commands: Vec<Vec<String>>,
 }
@@ -111,7 +115,7 @@ impl Advice {
     pub(crate) fn parse(message: &str) -> Self {
         let names = |runbook: &str| message.contains(&format!("See '{runbook}'"));
         // These runbooks end with a new cluster from the best data that is left.
-        let starts_over = [QUORUM_LOSS, REPLACEMENT, DIFFERENT_DATA]
+        let starts_over = [RECOVERY, QUORUM_LOSS, REPLACEMENT, DIFFERENT_DATA]
             .into_iter()
             .any(names);
         let (prose, command) = message
@@ -134,6 +138,9 @@ impl Advice {
                 .split_once("this member's data (")
                 .filter(|_| message.contains("--timeline NAME"))
                 .and_then(|(_, list)| Some(list.split_once(':')?.0.to_owned())),
+            recover: command
+                .contains("varve recover")
+                .then(|| command.to_owned()),
             ..Self::default()
         };
         for (index, word) in words.iter().enumerate() {
@@ -232,6 +239,11 @@ mod tests {
         assert!(advice.salvage && !advice.replace && !advice.force && !advice.backup);
         let advice = Advice::parse("no quorum. See 'Recovering from quorum loss' in the guide");
         assert!(advice.force && advice.backup && advice.commands.len() == 1);
+        assert_eq!(advice.recover, None);
+        let advice = Advice::parse(
+            "run varve recover. See 'Recover a cluster' in the guide. Next command: cd /d && varve recover --name=a",
+        );
+        assert_eq!(advice.recover.unwrap(), "cd /d && varve recover --name=a");
         let advice = Advice::parse(
             "no source for the database. Next command: varveutl repair --data-dir /d",
         );

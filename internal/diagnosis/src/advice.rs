@@ -20,10 +20,6 @@ impl Advice {
             Some(flag) if flag.starts_with("--") => {
                 format!("{}. {}", self.text, enable(&flag, member))
             }
-            Some(command) if self.remedy.is_some_and(Remedy::ignores_members) => format!(
-                "{}. Next command, only if no other members can form a quorum or have later writes: {command}",
-                self.text
-            ),
             Some(command) => format!("{}. Next command: {command}", self.text),
         }
     }
@@ -76,19 +72,9 @@ macro_rules! say {
     (other_history) => {
         "the cluster was restored or forced without this member, or this directory is a copy. To use the other members' data, "
     };
-    (newest) => {
-        "use the source with the latest writes: a voter (--force-new-cluster), a learner (varveutl promote), a damaged \
-         member's database or WAL, or the archive"
-    };
-    (new_token) => {
-        ". If old members could return with their data, give a restore and the member a new cluster token"
-    };
-    (no_files) => {
-        "this member's WAL and database are both unusable, so its membership is unknown. If a volume is not mounted, mount it. \
-         If the cluster has other members, start them, and replace this one. Otherwise, keep the data directory, and "
-    };
-    (roll_forward) => {
-        "roll your newest snapshot (BACKUP) forward with this member's WAL, which keeps the later writes"
+    (recover) => {
+        "keep all files, and run varve recover with this member's settings. It prints a plan that uses the latest data in the \
+         member's files, its archive and any snapshots that you add"
     };
 }
 
@@ -100,21 +86,10 @@ advice! {
         WAL_MAY_SUFFICE => RebuildFromWal: "this member's database is unusable. If the other members are only down, start them. \
             Otherwise, its WAL may have all the data";
         SOLE_WAL_MAY_SUFFICE => RebuildFromWal: "this member's database is unusable, but its WAL may have all the data";
-        SOLE_DATABASE => RollForward: "this member's database is unusable, and there is no other member. Keep the data \
-            directory, and ", say!(roll_forward);
-        WAL_IS_TOO_SHORT => RollForward: "If the member has an archive, pass --from peers. Otherwise, ", say!(roll_forward);
         PEERS_HAVE_DATA => Repair: "Copy the database from the other members instead";
-        SOLE_FILES_ARCHIVED => RestoreArchive: say!(no_files), "restore the archive, unless you have a newer snapshot",
-            say!(new_token);
-        SOLE_FILES => RestoreBackup: say!(no_files), "restore your newest snapshot (BACKUP). If part of the WAL is readable, \
-            varveutl restore --snapshot can add its writes",
-            say!(new_token);
         RESTORED_DATABASE => MoveAside: "this member was restored, but its database is unusable. Move its files aside and repeat \
             the restore, with the same --wal-dir as the server. If the restore warns of a record, or this error returns, the \
             backup is corrupt: use another one, or salvage it";
-        BROKEN_PAGES => Salvage: "the database's pages are broken. Without a backup, recover its readable keys";
-        BROKEN_STANDBY => Salvage: "Promote another standby, or start this one so that it can repair itself. The last resort is \
-            to recover the readable keys";
         CHECK_DISK: "check the disk with dmesg and smartctl, and then start the member again. The files from before the first \
             repair are in member/corrupt";
     }
@@ -129,13 +104,6 @@ advice! {
             directory, and start the member again: it checks its WAL against its peers, and prints the next step";
         DIRECTORY_LOST: "if the directory was moved or a volume was unmounted, put it back. Then start the member again: it \
             checks its files, and prints the next step";
-        SOLE_LOG => RestoreDatabase: "this member's WAL is corrupt or incomplete, and its database lists no other member. If the WAL \
-            is on another volume, mount it and start again. Otherwise, keep the data directory and restore its database, which \
-            lacks the v2 keys and the writes after its last commit. etcd-dump-wal --skip-corrupt lists those that are readable";
-        WAL_IS_AHEAD => RollForwardToDamage: "this member's WAL is corrupt, but its readable part has later writes than the \
-            database. Unless you have a newer snapshot, keep the data directory, and roll the database forward: the command \
-            stops at the corruption, and prints the --to-index to add. If it finds no proof that the two belong together, \
-            add --allow-unproven";
     }
     "Replace a failed member" {
         REJOIN => Rejoin: "this member has lost Raft entries, so it must not vote under its current ID. The other members have \
@@ -156,22 +124,28 @@ advice! {
         OTHER_TOKEN: "if this member belongs to the running cluster, start it with that cluster's --initial-cluster-token. If it \
             starts a new cluster, stop the old members first";
     }
-    "Recovering from quorum loss" {
-        AWAIT_QUORUM: say!(if_unmounted),
+    "Recover a cluster" {
+        RECOVER => Recover: say!(if_unmounted), "If its cluster has other members, start them first. Once they have a quorum, \
+            remove this member (varvectl member remove), and start it with --join. Otherwise, ", say!(recover);
+        AWAIT_QUORUM => Recover: say!(if_unmounted),
             "The other members have no quorum: keep the data directory, start them, and then start this member again. \
-            If they are lost or are all learners, compare their data with this member's, and ", say!(newest);
+            If they are lost or are all learners, stop this member, ", say!(recover);
+        WAL_IS_TOO_SHORT => Recover: "If the member has an archive, pass --from peers. Otherwise, ", say!(recover);
+        BROKEN_FILES => Recover: "If the member's cluster has a quorum, start the member, which repairs itself or prints the \
+            next step. Otherwise, ", say!(recover);
+        FINISH_RECOVERY => Recover: "run varve recover again with this member's settings. To keep the old data instead, delete \
+            that directory, but only if it has no file named plan";
         UNCONFIRMED_BOOTSTRAP: say!(if_unmounted), "The other members have no quorum: start them. With --auto-rejoin, a new \
             cluster needs all of its members, because one that is down could have data. To create an empty cluster without it, \
             start the empty members once with --auto-rejoin=false. If an earlier cluster had these members, first change \
-            --initial-cluster-token permanently on all of them, also on those that are down";
+            --initial-cluster-token permanently on all of them, also on those that are down. If all members have lost their \
+            data, run varve recover with a snapshot";
         NO_PEER: say!(if_unmounted), "Otherwise, check the URLs in --initial-cluster and start the other members";
         ONE_OF_TWO_BESIDE_ETCD: say!(if_unmounted), "The other of the two voters has no quorum without this member, and does not \
             report its log. ", say!(compare), "The other voter may have lost data too, or this database may be from before a restore";
-        ONLY_VOTER => ForceNewCluster: say!(if_unmounted), "Otherwise, this member is the only voter and its database is intact. \
-            Unless a learner or the archive has later writes, force a new cluster from it, and let the others join again";
-        FORCE_ANOTHER: "this member cannot be forced. Compare its data with the other members', and ", say!(newest);
-        FINISH_CATCH_UP: "start both voters without --force-new-cluster. If the other one is lost, the most recent database is \
-            in the newest set in member/corrupt: restore that. To force a cluster without its last writes, delete member/repair";
+        FINISH_CATCH_UP: "start both voters without --force-new-cluster. If the other one is lost, run varve recover with the \
+            most recent database, which is in the newest set in member/corrupt. To force a cluster without its last writes, \
+            delete member/repair";
     }
     "Members have different data" {
         ONE_OF_TWO => MoveAside: say!(if_unmounted), "Otherwise, if the other of the two voters is intact, it has all the data: ",
@@ -208,8 +182,6 @@ advice! {
             it and start again. Otherwise, move its files aside and repeat the restore, with the same --wal-dir as the server";
         CLEAR_WAL: "move the contents of the WAL directory aside, and start again. If the restore wrote no WAL to member/wal, \
             move the data directory aside too, and repeat the restore";
-        FINISH_RECOVERY: "run varve recover again with this member's settings. To keep the old data instead, delete that \
-            directory, but only if it has no file named plan";
         FINISH_STAGED: "run the restore again, or delete tmp.member in the data directory to start empty";
         RESTORED_FOUNDER: "no data has been changed. To use the restored data, stop the other members, start this one again, and \
             let them join with empty directories. To keep the running cluster's data instead, ", say!(replace);
@@ -225,23 +197,6 @@ advice! {
             --initial-cluster. If it is gone and you want to start a new one, delete that file, and start again";
         OTHER_PEERS: "if each member was restored alone, they are separate clusters: keep one, and start the others empty with \
             --join. If the membership has changed on purpose, update --initial-cluster";
-    }
-    "Restore from the archive" {
-        FROM_ARCHIVE => RestoreArchive: "If this member's volume is not mounted, mount it. Other members can have writes that the \
-            archive lacks, so start them first. Once they have a quorum, remove this member (varvectl member remove), and start \
-            it with --join. If they cannot get one, ", say!(newest),
-            say!(new_token);
-        ARCHIVE_IS_NEWER => RestoreArchive: "this member's WAL is corrupt or incomplete, and its database lists no other member. If \
-            the WAL is on another volume, mount it and start again. Otherwise, keep the data directory and restore the archive, \
-            which has later writes than the database";
-        ARCHIVE_MAY_BE_NEWER: "this member's WAL is corrupt or incomplete, and its archive is unreadable or has several \
-            histories. If the WAL is on another volume, mount it and start again. Otherwise, compare the archive (varveutl \
-            archive list) with the database (etcd-dump-db info), and restore the one with the higher index in the current history";
-        FROM_EARLIER_POINT => RestoreArchive: "You can restore the archive up to that point",
-            say!(new_token);
-        ARCHIVE_NEEDS_ROOM => RestoreArchive: "If a volume is not mounted, mount it. Otherwise, move any files away and restart, \
-            or restore the archive into new directories",
-            say!(new_token);
     }
     "Change a member's address" {
         OTHER_PEER_URLS: "the other members dial the stored URLs. Correct the flag, or store its URLs with varvectl member update";

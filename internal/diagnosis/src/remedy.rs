@@ -34,20 +34,10 @@ pub enum Remedy {
     RemoveMember,
     /// The first step of a replacement, which loses the writes that only this member has.
     MoveAside,
-    /// Loses the v2 keys.
-    RollForward,
     /// Loses the old revisions.
     FreeSpace,
-    /// Loses the other members, and the writes that only they have.
-    ForceNewCluster,
-    /// Loses the v2 keys, and the writes after the WAL's corruption.
-    RollForwardToDamage,
-    /// Loses the v2 keys, and the writes after the database's last commit.
-    RestoreDatabase,
-    /// Loses the writes that were not archived.
-    RestoreArchive,
-    /// Loses the writes after the backup.
-    RestoreBackup,
+    /// Shows a plan for a new cluster, which loses the writes that none of its sources has.
+    Recover,
     /// Loses whatever is unreadable, at any revision.
     Salvage,
 }
@@ -64,10 +54,8 @@ pub struct Subject {
     pub data_dir: PathBuf,
     /// Its `--wal-dir`.
     pub wal_dir: Option<PathBuf>,
-    /// The quoted flags that tell a restore what to create.
-    pub restore_flags: String,
-    /// The quoted flags that tell a restore which archive to read.
-    pub archive_flags: String,
+    /// The shell command that runs `varve recover` with its settings, or nothing if they are unknown.
+    pub recover: String,
     /// The shell command that moves its files aside, or nothing if it has none.
     pub move_aside: String,
     /// The storage engine that its flags ask for.
@@ -76,8 +64,6 @@ pub struct Subject {
     pub config_file: Option<PathBuf>,
     /// The names of the flags on its command line that override that file.
     pub overrides: Vec<String>,
-    /// Its `--certs-dir` and `--advertise-host`, if it has both. A restore rejects either alone.
-    pub shorthands: Option<(PathBuf, String)>,
     /// Its `--initial-cluster-token`, which its files do not have.
     pub token: Option<String>,
     pub id: u64,
@@ -92,17 +78,6 @@ impl Remedy {
         self.command(&Subject::default())
     }
 
-    /// Whether it creates a cluster without the member's complete WAL, which alone shows whether others have joined.
-    pub fn ignores_members(self) -> bool {
-        matches!(
-            self,
-            Self::RollForwardToDamage
-                | Self::RestoreDatabase
-                | Self::RestoreArchive
-                | Self::RestoreBackup
-        )
-    }
-
     /// One line for a shell, or a boolean flag to add to the member's own.
     pub fn command(self, member: &Subject) -> String {
         let data = shell::path(&member.data_dir);
@@ -111,7 +86,7 @@ impl Remedy {
             None => String::new(),
         };
         let dirs = format!("--data-dir {data}{}", wal("--wal-dir"));
-        // Neither a repair nor a restore can detect these. A repair passes them on to the restore that it suggests.
+        // A repair cannot detect these, and passes them on to the recovery that it suggests.
         let mut server = String::new();
         if member.engine == "lsm" {
             server += " --backend lsm";
@@ -120,18 +95,10 @@ impl Remedy {
             server += " --config-file ";
             server += &shell::path(file);
         }
-        let mut new = format!("{}{server}", member.restore_flags);
-        if let Some((dir, host)) = &member.shorthands {
-            new += " --certs-dir ";
-            new += &shell::path(dir);
-            new += " --advertise-host ";
-            new += &shell::word(host.as_bytes());
-        }
         if let Some(token) = member.token.as_deref().filter(|it| *it != DEFAULT_TOKEN) {
             server += " --initial-cluster-token ";
             server += &shell::word(token.as_bytes());
         }
-        let bump = format!("--bump-revision {REVISION_BUMP} --mark-compacted");
         match self {
             Self::ListAlarms => "varvectl alarm list".to_owned(),
             Self::ShowSpace => "varvectl space".to_owned(),
@@ -149,24 +116,8 @@ impl Remedy {
             Self::Rejoin => "--auto-rejoin".to_owned(),
             Self::RemoveMember => format!("varvectl member remove {:x}", member.id),
             Self::MoveAside => member.move_aside.clone(),
-            // The only voter would have committed its whole WAL at its next start.
-            Self::RollForward => format!(
-                "varveutl restore --snapshot BACKUP --ignore-database --include-uncommitted {new} {data}{}",
-                wal("--source-wal-dir")
-            ),
-            Self::RollForwardToDamage => format!(
-                "varveutl restore --snapshot {data} --skip-hash-check --ignore-database --include-uncommitted {bump} {new} {data}{}",
-                wal("--source-wal-dir")
-            ),
             Self::FreeSpace => "varvectl alarm disarm --compact".to_owned(),
-            Self::ForceNewCluster => "--force-new-cluster".to_owned(),
-            Self::RestoreDatabase => {
-                format!("varveutl snapshot restore {data} --skip-hash-check {bump} {new}")
-            }
-            Self::RestoreArchive => {
-                format!("varveutl restore {} {new} {bump}", member.archive_flags)
-            }
-            Self::RestoreBackup => format!("varveutl snapshot restore BACKUP {bump} {new}"),
+            Self::Recover => member.recover.clone(),
             Self::Salvage => format!(
                 "varveutl salvage {data}{} --output salvaged.db",
                 wal("--wal-dir")

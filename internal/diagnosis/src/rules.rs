@@ -172,6 +172,7 @@ pub fn diagnose_with_space(
     if let Some(alarms) = alarms {
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
+    found.extend(members::forced(members));
     found.extend(members::diagnose(members, &cluster));
     found.extend(identity::programs(members));
     found.extend(members.iter().filter_map(identity::lacks_peers));

@@ -209,7 +209,7 @@ pub(crate) fn one_name(
 }
 
 fn stray(arg: &str) -> ConfigError {
-    let commands = ["convert", "gateway", "grpc-proxy", "preflight"].map(Command::new);
+    let commands = ["convert", "gateway", "grpc-proxy", "preflight", "recover"].map(Command::new);
     let parser = Command::new("varve")
         .disable_help_subcommand(true)
         .subcommands(commands);

@@ -43,3 +43,45 @@ pub fn read(args: &[String], environment: &Environment) -> Result<Request, Confi
     flags.unsupported = typed.not_yet;
     Ok(Request::Run(Box::new(flags), typed.warnings))
 }
+
+/// A member's settings as a message may repeat them. Each has a name and a value.
+#[derive(Debug)]
+pub struct Repeatable {
+    pub flags: Vec<(String, String)>,
+    pub variables: Vec<(String, String)>,
+}
+
+/// Omits `force-new-cluster`, credentials, and the variables that are not settings, which can be another program's secrets.
+pub fn repeatable(args: &[String], variables: &[(String, String)]) -> Repeatable {
+    const OMITTED: [&str; 4] = [
+        "force-new-cluster",
+        "discovery-user",
+        "discovery-password",
+        "version",
+    ];
+    let mut table = argv::table(&Flags::command());
+    table.retain(|_, known| !OMITTED.contains(&&*known.name));
+    let masked = |name: &str, value: &str| {
+        let value = if value.contains("://") && !value.starts_with("file:") {
+            varve_client::mask_credentials(value)
+        } else {
+            value.to_owned()
+        };
+        (name.to_owned(), value)
+    };
+    let typed = argv::typed(args);
+    let flags = typed.args.iter();
+    let flags = flags.filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
+    let is_setting = |name: &str| table.keys().any(|flag| argv::variable_of(flag) == name);
+    Repeatable {
+        flags: flags
+            .filter(|(name, _)| table.contains_key(*name))
+            .map(|(name, value)| masked(name, value))
+            .collect(),
+        variables: variables
+            .iter()
+            .filter(|(name, _)| is_setting(name))
+            .map(|(name, value)| masked(name, value))
+            .collect(),
+    }
+}

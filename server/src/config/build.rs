@@ -190,8 +190,8 @@ pub(crate) fn build(
         origin: super::Origin {
             file: (flags.config_file.as_ref().filter(|_| flags.from_file)).map(PathBuf::from),
             overrides: flags.overrides.clone(),
-            shorthands: (flags.certs_dir.clone().zip(flags.advertise_host.clone()))
-                .filter(|(_, host)| !host.is_empty()),
+            is_forced: flags.force_new_cluster(),
+            invocation: super::recover_command::Invocation::default(),
         },
         has_fixed_peer_urls,
         self_signed_cert_validity: flags.self_signed_cert_validity(),

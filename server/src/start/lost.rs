@@ -5,9 +5,8 @@ use std::time::{Duration, Instant};
 use rustix::fs::{Access, access};
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
 use varve_state::database::Database;
-use varve_state::directory::advice::{self, Advice, REVISION_BUMP, Subject, restore_flags};
+use varve_state::directory::advice::{self, REVISION_BUMP};
 use varve_state::directory::evidence::Files;
-use varve_state::directory::shell;
 use varve_state::{
     Identity, MemberPlace, ReplayError, RestoreOptions, StartError, restore_archive,
 };
@@ -87,13 +86,10 @@ impl Timelines {
         if !config.automation.archive_restore {
             cause += ", and --disable-actions has archive_restore";
         }
-        let name = if let [only] = &histories[..] {
-            only.name.as_str()
-        } else {
-            cause += ". Choose one of these timelines as NAME";
-            "NAME"
-        };
-        refuse(&cause, &advise(advice::FROM_ARCHIVE, config, name, None))
+        if histories.len() > 1 {
+            cause += ". To choose one of them, add --timeline NAME to varve recover";
+        }
+        refuse_with_recovery(&cause, config)
     }
 
     /// Restores the member's own timeline into its empty directory.
@@ -111,11 +107,7 @@ impl Timelines {
                 // It may be a mount point.
                 Err(error) => format!("failed to remove {}: {error}", path.display()),
             };
-            let mut member = config.subject();
-            member.archive_flags += " --timeline ";
-            member.archive_flags += &shell::word(history.as_bytes());
-            let advice = advice::ARCHIVE_NEEDS_ROOM.for_member(&member);
-            return Err(refuse(&cause, &advice));
+            return Err(refuse_with_recovery(&cause, config));
         }
 
         tracing::info!(
@@ -129,23 +121,14 @@ impl Timelines {
         let mut options = RestoreOptions::default();
         options.revision_bump = Some(REVISION_BUMP);
         options.only_if_alone = true;
-        let mut reached_index = 0;
         let recovered = self
             .archive
             .plan(Target::Latest, Some(history))
             .map_err(ReplayError::from)
             .and_then(|mut chain| {
-                let result =
-                    restore_archive(fs, &mut chain, &place, identity, options, &mut |_| ());
-                reached_index = chain.position().index;
-                result
+                restore_archive(fs, &mut chain, &place, identity, options, &mut |_| ())
             })
-            .map_err(|error| {
-                refuse(
-                    &error,
-                    &after_failure(config, history, reached_index, &error),
-                )
-            })?;
+            .map_err(|error| refuse_with_recovery(&error, config))?;
         if let Some(engine) = config.engine.filter(|engine| *engine != EngineKind::Btree) {
             let database = Database::find(fs, &dir.snap, None, files.options.clone())?;
             database.convert(engine, &mut |_| ())?;
@@ -174,34 +157,9 @@ fn identify(config: &Config) -> (Option<Identity>, Writer) {
     (identity, Writer::new(0, id, name, token))
 }
 
-/// For the only member, whose WAL is unusable. Its database and the WAL's readable part end at these indexes. A full disk can
-/// leave the database far behind.
-pub(super) fn newest_source(config: &Config, database: u64, wal: u64) -> Advice {
-    let (index, local) = if wal > database {
-        (wal, advice::WAL_IS_AHEAD)
-    } else {
-        (database, advice::SOLE_LOG)
-    };
-    let Some(url) = config.archive.as_ref().map(|archive| &archive.url) else {
-        return local;
-    };
-    let read = || Archive::read(Repository::for_reading(url)?.with_keys(config.archive_keys()?));
-    let archive = match read() {
-        Ok(archive) => archive,
-        Err(error) => {
-            tracing::warn!(archive = url, %error, "failed to read the archive");
-            return advice::ARCHIVE_MAY_BE_NEWER;
-        }
-    };
-    let mut newer = archive.histories();
-    newer.retain(|history| {
-        history.superseded_by.is_none() && history.ranges.iter().any(|it| it.to.index > index)
-    });
-    match archive.ownership(&identify(config).1, &archive) {
-        Ownership::Own(name) if newer.iter().any(|it| it.name == name) => advice::ARCHIVE_IS_NEWER,
-        Ownership::Unclear { .. } if !newer.is_empty() => advice::ARCHIVE_MAY_BE_NEWER,
-        _ => local,
-    }
+fn refuse_with_recovery(cause: &dyn std::fmt::Display, config: &Config) -> StartError {
+    let advice = advice::RECOVER.for_member(&config.subject());
+    refuse(cause, &format!("To keep the data: {advice}"))
 }
 
 fn refuse(cause: &dyn std::fmt::Display, advice: &str) -> StartError {
@@ -252,37 +210,4 @@ fn make_room(fs: &DynFs, path: &Path, member_dir: &Path) -> std::io::Result<bool
         fs.remove_dir_all(path)?;
     }
     Ok(true)
-}
-
-/// Recommends `index` as the target, because a revision would omit later changes to users, leases and v2 keys.
-fn after_failure(config: &Config, history: &str, index: u64, error: &ReplayError) -> String {
-    let advice = match error {
-        ReplayError::NotAlone { .. } => advice::FROM_ARCHIVE,
-        ReplayError::NotReached { .. } => advice::FROM_EARLIER_POINT,
-        _ => return "Otherwise, fix the cause and restart the member; varveutl archive list shows the recovery points.".to_owned(),
-    };
-    advise(advice, config, history, Some(index))
-}
-
-/// The command restores in place and with all of `--initial-cluster`, so that members that each follow it form one cluster.
-fn advise(advice: Advice, config: &Config, history: &str, index: Option<u64>) -> String {
-    let word = |text: &str| shell::word(text.as_bytes());
-    let point = shell::flags([
-        ("timeline", Some(word(history))),
-        ("to-index", index.map(|index| index.to_string())),
-    ]);
-    let member = restore_flags(
-        &config.data_dir,
-        config.wal_dir.as_deref(),
-        [
-            &config.name,
-            &config.peer_urls().join(","),
-            &config.initial_cluster.to_string(),
-        ],
-        Some(&config.initial_cluster_token),
-    );
-    advice.for_member(&Subject {
-        restore_flags: format!("{point} {member}"),
-        ..config.subject()
-    })
 }

@@ -428,16 +428,38 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
         refused.contains("the cluster had other members"),
         "{refused}"
     );
-    // Whoever follows the advice spares clients a revision that comes again, too.
-    assert!(refused.contains("--mark-compacted"), "{refused}");
-    let (_, command) = refused.split_once("varveutl restore ").unwrap();
+    // The printed command finds the last write, and repeats no revision.
+    let fatal: serde_json::Value = serde_json::from_str(refused.lines().last().unwrap()).unwrap();
+    let (_, command) = fatal["error"]
+        .as_str()
+        .unwrap()
+        .split_once("Next command: ")
+        .unwrap();
+    let (varve, rest) = (
+        varve_testkit::program("varve"),
+        std::env::var("PATH").unwrap(),
+    );
+    let mut shell = Command::new("/usr/bin/env");
+    shell.env(
+        "PATH",
+        format!("{}:{rest}", varve.parent().unwrap().display()),
+    );
+    let output = shell
+        .args(bucket.environment())
+        .args(["sh", "-c", command])
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let plan = String::from_utf8(output.stdout).unwrap();
     let list = ["archive", "list", "--from", "s3://backups/of/varve"];
     let listed = recovery::json(&bucket.environment(), &list);
     let latest = &listed["histories"].as_array().unwrap().last().unwrap()["latest"];
     assert_eq!(latest["revision"], expected.revision);
+    let (term, index) = (&latest["term"], &latest["index"]);
+    let choice = format!("Use s3://backups/of/varve (term {term}, index {index})");
     assert!(
-        command.contains(&format!("--to-index {} ", latest["index"])),
-        "{command}"
+        plan.contains(&choice) && plan.contains("Continue above revision"),
+        "{plan}"
     );
     assert!(!member.data_dir.join("member").exists());
     assert!(bucket.keys().iter().all(|key| key.starts_with("of/varve/")));

@@ -163,7 +163,7 @@ fn a_standbys_operator_is_sent_to_the_promotion() {
         assert!(text.contains("\"Promote the standby\""), "{text}");
         for wrong in [
             "--force-new-cluster",
-            "Recovering from quorum loss",
+            "Recover a cluster",
             "Restore a cluster",
         ] {
             assert!(!text.contains(wrong), "{text}");
@@ -185,7 +185,7 @@ fn the_state_is_unknown_if_no_member_responds() {
             for step in [
                 "--certs-dir",
                 "revoked client certificate",
-                "If none has data, follow \"Restore a cluster\"",
+                "run varve recover on one that has data, or on any if none has",
             ] {
                 assert!(text.contains(step), "{text}");
             }
@@ -217,7 +217,7 @@ fn unreachable_client_urls_are_not_a_lost_quorum() {
     );
     for wrong in [
         "Quorum lost",
-        "quorum loss",
+        "varve recover",
         "--force-new-cluster",
         "member remove",
     ] {
@@ -467,7 +467,7 @@ fn an_endpoint_that_names_no_cluster_is_a_warning() {
     let server = start(builder());
     let closed = format!("{}:{CLIENT_PORT}", loopback_address());
     let ctl = Ctl::at(&format!("{closed},{}", endpoint(&server)));
-    for args in [TOP, ["watchers", "--cluster", TOP[2], TOP[3]]] {
+    for args in [TOP, ["watchers", "--cluster"]] {
         let run = ctl.run(&args);
         let warning = format!("skipped {closed}, which may be in another cluster");
         assert!(run.code == Some(0) && run.err.contains(&warning), "{run:?}");

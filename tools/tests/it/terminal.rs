@@ -199,6 +199,8 @@ fn a_wrong_guess_names_the_right_command() {
         ("varvectl salvage", 1, "varveutl salvage --help"),
         ("varvectl undelete /app/key", 3, "varvectl undo KEY"),
         ("varvectl undelete --prefix /app/", 1, "varvectl undo KEY"),
+        ("varvectl recover", 1, "varve recover --help"),
+        ("varveutl recover", 1, "varve recover --help"),
         ("varveutl put a b", 1, "varvectl put KEY VALUE"),
         (
             "varveutl snapshot save a.db",

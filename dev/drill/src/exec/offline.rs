@@ -104,7 +104,10 @@ impl World {
                 }
                 Some(Err(error)) => {
                     self.log(format_args!("   {error:#}"));
-                    if !has_source && error.to_string().contains("--snapshot BACKUP") {
+                    let text = error.to_string();
+                    if !has_source
+                        && (text.contains("varve recover") || text.contains("--snapshot BACKUP"))
+                    {
                         outcome = Repair::NeedsBackup;
                     }
                 }

@@ -196,23 +196,15 @@ impl World {
                 survivor,
             )));
         }
+        if let Some(command) = &advice.recover
+            // Nothing excuses a failure on an intact database.
+            && (self.run_recover(name, &peers, command, advice)? || self.has_database(name))
+        {
+            return Ok(Some((format!("ran varve recover on {name}"), name)));
+        }
         // Where a backup is the alternative, the commands are for a member whose database is intact.
-        let has_database = |peer: &Name| {
-            let Member { contents, disk, .. } = &self.members[peer];
-            let Harms {
-                database,
-                database_lost,
-                forged,
-                ..
-            } = contents.harm;
-            !(database
-                || database_lost
-                || forged
-                || contents.extent.at_least.is_empty()
-                || disk.files(File::Database).is_empty())
-        };
         let source = if advice.backup {
-            peers.iter().copied().find(has_database)
+            peers.iter().copied().find(|peer| self.has_database(*peer))
         } else {
             Some(name)
         };
@@ -237,6 +229,84 @@ impl World {
             return Ok(ran);
         }
         Ok(None)
+    }
+
+    fn has_database(&self, name: Name) -> bool {
+        let Member { contents, disk, .. } = &self.members[&name];
+        let Harms {
+            database,
+            database_lost,
+            forged,
+            ..
+        } = contents.harm;
+        !(database
+            || database_lost
+            || forged
+            || contents.extent.at_least.is_empty()
+            || disk.files(File::Database).is_empty())
+    }
+
+    /// Runs the printed `command`, and then the last line of its plan. Returns whether that created a cluster, of which
+    /// the member is the only one, because the drill gives up the others.
+    fn run_recover(
+        &mut self,
+        name: Name,
+        peers: &[Name],
+        command: &str,
+        advice: &Advice,
+    ) -> Result<bool> {
+        const CHOICES: [&str; 3] = [
+            "To choose, pass ",
+            "To accept it, pass ",
+            "To return to it, pass ",
+        ];
+        self.stop_all(&[peers, &[name]].concat(), Shutdown::Kill)?;
+        self.take_over_disk(name)?;
+        let mut path = self
+            .programs
+            .server
+            .path
+            .with_file_name("")
+            .into_os_string();
+        path.push(":");
+        path.push(std::env::var_os("PATH").unwrap_or_default());
+        let plan = self.scratch("plan");
+        let recover = |choice: &str| {
+            let line = format!(
+                r#"{command} --alone {choice} > "$PLAN" && cat "$PLAN" && eval "$(sed -n 's/^Next command: //p' "$PLAN")""#
+            );
+            let result = run(Command::new("sh")
+                .args(["-c", &line])
+                .env("PATH", &path)
+                .env("PLAN", &plan));
+            let result = result.map_err(|error| error.to_string());
+            self.log(format_args!("   {result:?}"));
+            result
+        };
+        let mut choice = advice
+            .timeline
+            .as_ref()
+            .map(|timeline| format!("--timeline {timeline}"));
+        let mut result = recover(choice.as_deref().unwrap_or_default());
+        if let Err(error) = &result
+            && let Some((_, offered)) = CHOICES.iter().find_map(|lead| error.split_once(lead))
+        {
+            choice = offered.split(", or else ").next().map(str::to_owned);
+            result = recover(choice.as_deref().unwrap_or_default());
+        }
+        if result.is_err() {
+            return Ok(false);
+        }
+        // A history that never served has archived nothing, so the archive has an earlier one's data.
+        let is_foreign = self.settings.archive
+            && !self.has_database(name)
+            && !self.history(self.members[&name].history()).has_own_writes();
+        self.begin_restored_history(name, peers, choice.is_some() || is_foreign);
+        let member = self.member(name);
+        member.config.peers.clear();
+        (member.contents.restored, member.contents.established) = (true, true);
+        self.launch(name)?;
+        Ok(true)
     }
 
     fn expand(&self, name: Name, word: &str) -> String {
@@ -293,6 +363,18 @@ impl World {
             self.member(name).config.peers = configured;
             return Ok(false);
         }
+        // A history that never served has archived nothing, so the timeline in the advice is an earlier one's.
+        let mut words = advice.commands.iter().flatten();
+        let is_foreign = words.any(|word| word == "--timeline")
+            && !self.history(self.members[&name].history()).has_own_writes();
+        self.begin_restored_history(name, peers, advice.timeline.is_some() || is_foreign);
+        self.install_restored(name, &staged)?;
+        self.launch(name)?;
+        Ok(true)
+    }
+
+    /// Records that the member's own data has become a cluster of one.
+    fn begin_restored_history(&mut self, name: Name, peers: &[Name], is_guessed: bool) {
         for peer in peers {
             self.member(*peer).is_retired = *peer != name;
         }
@@ -308,10 +390,6 @@ impl World {
             at_least,
             horizon: u32::MAX,
         };
-        // A history that never served has archived nothing, so the timeline in the advice is an earlier one's.
-        let mut words = advice.commands.iter().flatten();
-        let is_foreign = words.any(|word| word == "--timeline")
-            && !self.history(extent.history).has_own_writes();
         let history = self
             .clients
             .model
@@ -319,13 +397,10 @@ impl World {
             .restore(&extent, &token, &[address]);
         let member = self.member(name);
         // Nothing is promised about data that is recovered from a corrupt database, or from a timeline that was guessed.
-        let is_unknown = member.contents.harm.database || advice.timeline.is_some() || is_foreign;
+        let is_unknown = member.contents.harm.database || is_guessed;
         member.contents = Contents::empty(history, address);
         (member.config.joins, member.config.force, member.forcing) = (false, false, None);
         self.history(history).diverged |= is_unknown;
-        self.install_restored(name, &staged)?;
-        self.launch(name)?;
-        Ok(true)
     }
 }
 

@@ -17,6 +17,7 @@ pub struct Health {
     pub(super) verified: Mutex<Option<Confirmed>>,
     pub(super) failures: AtomicU64,
     pub(super) competing: AtomicU64,
+    pub(super) foreign: AtomicU64,
     /// Whether a base snapshot has been taken. Its upload may still be running.
     pub(super) has_base: AtomicBool,
 }
@@ -29,6 +30,7 @@ impl Health {
             verified: Mutex::default(),
             failures: AtomicU64::default(),
             competing: AtomicU64::default(),
+            foreign: AtomicU64::default(),
             has_base: AtomicBool::default(),
         }
     }
@@ -52,6 +54,12 @@ impl Health {
     #[doc(hidden)]
     pub fn competing_histories(&self) -> u64 {
         self.competing.load(Ordering::Relaxed)
+    }
+
+    /// The number of current histories with another cluster ID. With any, a reader has to name a timeline.
+    #[doc(hidden)]
+    pub fn foreign_histories(&self) -> u64 {
+        self.foreign.load(Ordering::Relaxed)
     }
 
     /// The number of failed uploads, verifications and deletions.

@@ -83,14 +83,18 @@ impl Pruner {
         let current = timelines.iter().find(|it| *it.name == *context.timeline);
         let member_id = current.and_then(|it| it.member_id());
         let cluster_id = current.and_then(|it| it.cluster_id());
-        let forks = competing.iter().filter(|other| {
-            // A restore with a new token changes both IDs, but keeps the lineage.
-            let is_other_cluster = other
+        let is_other_cluster = |other: &History| {
+            other
                 .timelines
                 .iter()
-                .all(|it| it.cluster_id() != cluster_id);
+                .all(|it| it.cluster_id() != cluster_id)
+        };
+        let foreign = competing.iter().filter(|it| is_other_cluster(it)).count() as u64;
+        context.health.foreign.store(foreign, Ordering::Relaxed);
+        let forks = competing.iter().filter(|other| {
+            // A restore with a new token changes both IDs, but keeps the lineage.
             other.timelines.iter().any(|it| it.member_id() == member_id)
-                || is_other_cluster && other.is_related_to(own)
+                || is_other_cluster(other) && other.is_related_to(own)
         });
         let forks = forks.count() as u64;
         context.health.competing.store(forks, Ordering::Relaxed);

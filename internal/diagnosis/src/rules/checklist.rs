@@ -4,7 +4,7 @@
 //! etcd reports none of its flags. What the metrics cannot prove either way is a note that says so.
 use std::time::UNIX_EPOCH;
 
-use super::{Examined, Finding, certificates, lacks_quorum, seconds, storage};
+use super::{Examined, Finding, Weight, certificates, lacks_quorum, seconds, storage};
 
 /// A daily job, with an hour to spare.
 const RECENT_SECONDS: f64 = 25.0 * 3600.0;
@@ -53,7 +53,7 @@ fn backups(members: &[Examined<'_>]) -> Finding {
     let recent = age.filter(|age| *age < RECENT_SECONDS);
     let recent = recent.map(|age| format!("a client downloaded a snapshot {} ago", seconds(age)));
     let archives = storage::archives(members);
-    if archives.iter().any(Finding::is_bad) {
+    if archives.iter().any(|it| it.weight != Weight::Good) {
         let why = recent.map(|recent| format!("However, {recent}."));
         return Finding::note(
             "Backups: an archive needs attention",

@@ -14,7 +14,7 @@ pub(super) const LAG: u64 = 5_000;
 
 /// The advice for a learner whose voters do not respond.
 #[doc(hidden)]
-pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a learner survives, follow \"Promote the standby\" in the guide, which uses varveutl promote.";
+pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a learner survives, follow \"Promote the standby\" in the guide, which uses varve recover --alone.";
 
 /// The summary when the voters that were not checked may have a leader among themselves.
 #[doc(hidden)]
@@ -231,12 +231,31 @@ fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding
         Finding::bad(summary, "The cluster cannot accept writes.")
     }
     .step("Restart the failed members with their data directories.")
-    .step("If they are permanently lost but a voter survives, follow \"Recovering from quorum loss\" in the guide on that voter, never on a learner.");
+    .step("If they are permanently lost, stop a surviving member, and run varve recover there with its settings. See \"Recover a cluster\" in the guide.");
     if members.iter().any(|it| it.member.is_learner) {
         finding.step(PROMOTE_STANDBY)
     } else {
         finding
     }
+}
+
+/// A member cannot see that the setting was removed after its start.
+pub(super) fn forced(members: &[Examined<'_>]) -> Vec<Finding> {
+    let is_forced = |it: &&Examined<'_>| it.gauge("varve_server_force_new_cluster") > Some(0.0);
+    let finding = |member: &Examined<'_>| {
+        let what = format!(
+            "Member {} was started with force-new-cluster",
+            member.name()
+        );
+        let why = "With that setting, its next start drops all other members, and the writes that only they have.";
+        let finding = if members.len() > 1 {
+            Finding::bad(what, why)
+        } else {
+            Finding::note(what, why)
+        };
+        finding.step("Remove it from the member's flags, variables or configuration file. This finding stays until the member restarts.")
+    };
+    members.iter().filter(is_forced).map(finding).collect()
 }
 
 fn leader(members: &[Examined<'_>]) -> Option<Finding> {

@@ -218,6 +218,13 @@ pub(super) fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
             found.push(Finding::bad(what, why).step(
                 "Compare the histories with varveutl archive list, and recover any writes that you need. Then give the cluster a new --archive URL.",
             ));
+        } else if member.gauge("varve_archive_foreign_histories") > Some(0.0) {
+            let what = format!(
+                "Member {}: archive also has another cluster's history",
+                member.name()
+            );
+            let why = "This cluster was restored from a snapshot with a new token, or shares the URL. varveutl archive verify, a restore and varve recover fail without --timeline.";
+            found.push(Finding::note(what, why).step("Give the cluster its own --archive URL."));
         }
         let revision = member
             .metrics

@@ -146,6 +146,19 @@ fn each_trouble_is_found() {
         &["Member m1: WAL fsync p99 is between 0 and 500 ms (recommended: under 10 ms)"],
     );
     check(
+        |a| scrape(a, "varve_server_force_new_cluster 1"),
+        &["Member m1 was started with force-new-cluster"],
+    );
+    check(
+        |a| {
+            scrape(
+                a,
+                "varve_archive_behind_seconds 1\nvarve_archive_foreign_histories 1",
+            )
+        },
+        &["Member m1: archive also has another cluster's history"],
+    );
+    check(
         |a| scrape(a, "varve_archive_behind_seconds 90"),
         &["Member m1: archive is 90 s behind"],
     );
@@ -432,7 +445,7 @@ fn a_survivor_is_not_advised_to_restore_a_backup() {
         answer.status = Err(REFUSED);
     }
     let steps = found(&answers, &[])[0].steps.join(" ");
-    assert!(steps.contains("Recovering from quorum loss"), "{steps}");
+    assert!(steps.contains("varve recover"), "{steps}");
     assert!(!steps.contains("restore"), "{steps}");
 }
 

@@ -33,7 +33,7 @@ pub(super) struct ServerFlags {
     advertise_host: Option<String>,
     /// The server's configuration file. This command's other flags override its keys
     #[arg(long, value_name = "FILE")]
-    config_file: Option<String>,
+    pub(super) config_file: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -263,6 +263,12 @@ impl NewMember {
 }
 
 impl Destination {
+    /// The `archive-key-file` in the member's configuration file.
+    pub(super) fn archive_key_file(&self) -> Option<&Path> {
+        let file = self.derived.flags.archive_key_file.as_deref();
+        file.filter(|file| !file.is_empty()).map(Path::new)
+    }
+
     pub(super) fn data_dir(&self) -> &Path {
         &self.derived.member.data_dir
     }

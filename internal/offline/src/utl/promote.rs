@@ -9,6 +9,7 @@ use varve_archive::format_time;
 use varve_state::directory::advice::{self, Subject};
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
+use varve_state::directory::shell;
 use varve_state::{InitialCluster, PromoteOptions, Promoted, Recency, Standby, StartError};
 use varve_vfs::owner;
 
@@ -165,12 +166,20 @@ fn with_advice(args: &Promote, error: &StartError) -> anyhow::Error {
     if !error.is_database_damage() && !error.is_log_damage() {
         return anyhow!(failure);
     }
+    // The file's directories need not be the source.
+    let sources = [&args.source].into_iter().chain(&args.source_wal_dir);
+    let sources: Vec<_> = sources
+        .map(|it| shell::path(&advice::absolute(it)))
+        .collect();
+    let recover = args.server.config_file.as_ref().map(|file| {
+        let command = advice::recover_with_file(file.as_ref());
+        format!("{command} {}", sources.join(" "))
+    });
     let standby = Subject {
-        data_dir: args.source.clone(),
-        wal_dir: args.source_wal_dir.clone(),
+        recover: recover.unwrap_or_default(),
         ..Subject::default()
     };
-    anyhow!("{failure}. {}", advice::BROKEN_STANDBY.for_member(&standby))
+    anyhow!("{failure}. {}", advice::BROKEN_FILES.for_member(&standby))
 }
 
 /// Fails if creating `output` would change one of the input directories, also through a symbolic link.

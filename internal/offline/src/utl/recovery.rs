@@ -28,7 +28,9 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
 
     let location = args.location.as_ref();
     let location = location.context("--from or --snapshot is required")?;
-    let mut chain = location.open()?.plan(target, timeline)?;
+    let mut chain = location
+        .open_or_decrypt(to.archive_key_file())?
+        .plan(target, timeline)?;
     let history = chain.history();
     console.note(&format_args!("using history {history}"))?;
     let mut progress = console.progress(chain.total_bytes());

@@ -8,22 +8,10 @@ use varve_vfs::is_link_or_mount;
 use super::layout::{DataDir, MEMBER, WAL};
 use super::shell;
 
-/// The member in `dir`. A restore creates a cluster of this member alone, in new directories on the old ones' volumes.
-pub fn subject(dir: &DataDir, name: &str, peer_urls: &[String], token: Option<&str>) -> Subject {
+/// The member in `dir`.
+pub fn subject(dir: &DataDir, token: Option<&str>) -> Subject {
     let data_dir = absolute(&dir.root);
     let wal_dir = Some(absolute(&dir.wal)).filter(|wal| *wal != data_dir.join(MEMBER).join(WAL));
-    let new_dir = on_same_volume(&data_dir, "restored");
-    let new_wal = wal_dir
-        .as_ref()
-        .map(|wal| match wal.strip_prefix(&data_dir) {
-            Ok(inner) => new_dir.join(inner),
-            Err(_) => on_same_volume(wal, "restored"),
-        });
-    let cluster: Vec<_> = peer_urls
-        .iter()
-        .map(|url| format!("{name}={url}"))
-        .collect();
-    let identity = [name, &peer_urls.join(","), &cluster.join(",")];
     // A separate WAL goes first, because it can be inside the data directory.
     let moves = [
         (wal_dir.as_ref()).and_then(|wal| move_aside(wal, segments(wal))),
@@ -31,7 +19,6 @@ pub fn subject(dir: &DataDir, name: &str, peer_urls: &[String], token: Option<&s
     ];
     let moves: Vec<_> = moves.into_iter().flatten().collect();
     Subject {
-        restore_flags: restore_flags(&new_dir, new_wal.as_deref(), identity, token),
         move_aside: moves.join(" && "),
         data_dir,
         wal_dir,
@@ -40,22 +27,12 @@ pub fn subject(dir: &DataDir, name: &str, peer_urls: &[String], token: Option<&s
     }
 }
 
-/// The quoted flags with which a restore creates a member.
-pub fn restore_flags(
-    data_dir: &Path,
-    wal_dir: Option<&Path>,
-    [name, peer_urls, cluster]: [&str; 3],
-    token: Option<&str>,
-) -> String {
-    let word = |text: &str| shell::word(text.as_bytes());
-    shell::flags([
-        ("data-dir", Some(shell::path(&absolute(data_dir)))),
-        ("wal-dir", wal_dir.map(|dir| shell::path(&absolute(dir)))),
-        ("name", Some(word(name))),
-        ("initial-advertise-peer-urls", Some(word(peer_urls))),
-        ("initial-cluster", Some(word(cluster))),
-        ("initial-cluster-token", token.map(word)),
-    ])
+/// The command that recovers the member of a configuration file.
+pub fn recover_with_file(file: &Path) -> String {
+    format!(
+        "varve recover --config-file {}",
+        shell::path(&absolute(file))
+    )
 }
 
 /// The operator's shell has another working directory than a service. Without one, the path stays as it was given.

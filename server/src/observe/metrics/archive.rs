@@ -11,6 +11,7 @@ pub(super) struct Archive {
     behind: IntGauge,
     revision: IntGauge,
     competing: IntGauge,
+    foreign: IntGauge,
     failures: IntCounter,
     /// Set when the archiver starts. The lock also keeps concurrent scrapes from counting a failure twice.
     pub(super) health: Mutex<Option<Arc<Health>>>,
@@ -25,6 +26,7 @@ impl Archive {
             ),
             revision: r.gauge("varve_archive_restorable_revision", "Revision of the newest verified recovery point, or 0 if there is none."),
             competing: r.gauge("varve_archive_competing_histories", "Other current histories in the archive that this member has written, or that a restore split from its own."),
+            foreign: r.gauge("varve_archive_foreign_histories", "Current histories in the archive that have another cluster ID."),
             failures: r.counter("varve_archive_failures_total", "Failed archive uploads, verifications and deletions."),
             health: Mutex::default(),
         }
@@ -36,6 +38,8 @@ impl Archive {
             self.behind.set(super::saturating(health.age().as_secs()));
             self.competing
                 .set(super::saturating(health.competing_histories()));
+            self.foreign
+                .set(super::saturating(health.foreign_histories()));
             self.revision
                 .set(health.restorable().map_or(0, |position| position.revision));
             self.failures

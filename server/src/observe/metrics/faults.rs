@@ -66,6 +66,11 @@ impl Faults {
             .set(i64::try_from(config.max_learners).unwrap_or(i64::MAX));
         r.gauge("varve_server_auto_rejoin", "Whether --auto-rejoin is set.")
             .set(config.auto_rejoin.into());
+        r.gauge(
+            "varve_server_force_new_cluster",
+            "Whether --force-new-cluster was set at the start.",
+        )
+        .set((config.force_new_cluster || config.origin.is_forced).into());
         // In revision mode, a duration counts as its nanoseconds, which the history never reaches.
         let compacts = match config.auto_compaction {
             AutoCompaction::Off => false,

@@ -34,7 +34,6 @@ pub(crate) struct Case {
     pub(super) peers: Vec<Vec<String>>,
     /// Set until a sole voter has listened for its cluster.
     pub(super) listening: Option<Listening>,
-    pub(super) has_archive: bool,
     /// What the archive has for an empty member, or why it is unusable.
     pub(super) archive: Option<Result<Timelines, StartError>>,
     /// Why the WAL and the archive have failed as sources, and why peers have in the latest round.
@@ -203,7 +202,6 @@ impl Repair<'_> {
             progress,
             volumes,
             cause,
-            has_archive: config.archive.is_some(),
             archive: None,
             source_failures: Vec::new(),
             peer_failures: Vec::new(),

@@ -14,7 +14,6 @@ use super::survey::{Network, Response, Survey};
 use crate::config::Config;
 use crate::peers::routes::{Early, Standing};
 use crate::start::advice::{self, Advice};
-use crate::start::lost;
 
 const FIRST_LOG_AFTER: Duration = Duration::from_secs(1);
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
@@ -71,10 +70,10 @@ impl Case {
                 },
                 match by_quorum(advice::REPLACE) {
                     _ if is_fresh => advice::RESTORED_DATABASE,
-                    _ if is_forced && !is_alone => advice::FORCE_ANOTHER,
+                    _ if is_forced && !is_alone => advice::RECOVER,
                     _ if !self.flags.auto_repair => advice::REPAIR_IS_OFF,
                     _ if is_alone && wal_may_suffice => advice::SOLE_WAL_MAY_SUFFICE,
-                    _ if is_alone => advice::SOLE_DATABASE,
+                    _ if is_alone => advice::RECOVER,
                     _ if is_disputed && partner.is_some() => advice::DONOR_DIFFERS_OF_TWO,
                     _ if is_disputed => by_quorum(advice::DONOR_DIFFERS),
                     advice::AWAIT_QUORUM if wal_may_suffice => advice::WAL_MAY_SUFFICE,
@@ -83,20 +82,17 @@ impl Case {
             ),
             Reason::Log => (
                 problem,
-                match (is_fresh, is_alone) {
-                    (true, _) => advice::RESTORE_AGAIN,
-                    (_, true) if local.database == Db::Intact => advice::SOLE_LOG,
-                    (_, true) if self.has_archive => advice::SOLE_FILES_ARCHIVED,
-                    (_, true) => advice::SOLE_FILES,
-                    _ if is_forced => advice::FORCE_ANOTHER,
+                match by_quorum(advice::REJOIN) {
+                    _ if is_fresh => advice::RESTORE_AGAIN,
+                    _ if is_alone || is_forced => advice::RECOVER,
                     _ if self.can_continue_alone()
                         && partner.is_none()
                         && !survey.peers_have_quorum() =>
                     {
-                        advice::ONLY_VOTER
+                        advice::RECOVER
                     }
-                    _ if self.flags.auto_rejoin => by_quorum(advice::REPLACE),
-                    _ => by_quorum(advice::REJOIN),
+                    advice::REJOIN if self.flags.auto_rejoin => advice::REPLACE,
+                    advice => advice,
                 },
             ),
             Reason::NoData if survey.evidence.may_be_new_cluster() => (
@@ -276,11 +272,7 @@ impl Repair<'_> {
         if let Some(cause) = case.cause.take_if(|_| reason == Reason::Stuck) {
             return cause;
         }
-        let (why, mut advice) = case.explain(reason, survey);
-        if advice == advice::SOLE_LOG {
-            let database = case.found.stored.index.unwrap_or(0);
-            advice = lost::newest_source(self.config, database, case.found.scan.last_index());
-        }
+        let (why, advice) = case.explain(reason, survey);
         // The cause of an unpaired database only repeats the reason.
         let cause = case.cause.take().filter(|_| reason != Reason::Unpaired);
         StartError::unrecovered(cause, why, advice)

@@ -237,7 +237,7 @@ fn a_member_with_a_new_address_does_not_start_empty() {
     server.kill();
     let moved = archived(new.path(), &url_of(&archive), &[]);
     let output = moved.start_refused().output;
-    assert!(output.contains("varveutl restore --from"), "{output}");
+    assert!(output.contains("&& varve recover --"), "{output}");
     assert!(!moved.data_dir.join("member").exists());
 }
 
@@ -335,24 +335,4 @@ fn verify_fails_if_the_hash_differs_from_the_members() {
     }
     let error = utl(&[], &["archive", "verify", "--from", &url_of(&archive)]).unwrap_err();
     assert!(error.contains("but the member's was 1"), "{error}");
-}
-
-#[test]
-fn a_database_without_a_wal_is_preferred_to_the_archive() {
-    require_varve();
-    let (archive, mut group) = (scratch(), Group::new(vec![varve("3.6")]).unwrap());
-    group.flags.push(format!("--archive={}", url_of(&archive)));
-    group.flags.push("--archive-lag=200ms".to_owned());
-    group.start_all();
-    group.ctl_at_last(&[0], &["put", "key", "1"]);
-    wait_verified(&group, 0, 2);
-    group.seats[0].stop();
-    std::fs::remove_dir_all(group.seats[0].data_dir.join("member/wal")).unwrap();
-    group.start(0, &[0], "new");
-    assert!(!group.seats[0].wait_end().success());
-    let output = group.seats[0].output();
-    assert!(
-        output.contains("later writes: varveutl snapshot restore /"),
-        "{output}"
-    );
 }

@@ -198,5 +198,5 @@ fn a_failed_forced_start_points_to_the_other_members() {
     std::fs::remove_dir_all(group.seats[1].data_dir.join("member/wal")).unwrap();
     group.flags.push("--force-new-cluster".to_owned());
     let output = failed_start(&mut group, 1);
-    assert!(output.contains("this member cannot be forced"), "{output}");
+    assert!(output.contains("&& varve recover --"), "{output}");
 }

@@ -239,7 +239,7 @@ fn a_founder_does_not_restore_an_archive_from_before_its_cluster_grew() {
     assert_refuses(&mut group, &[&flag], "the data directory is empty");
     let output = group.seats[0].output();
     assert!(
-        output.contains("Next flag: --auto-rejoin") || output.contains("so start them first"),
+        output.contains("Next flag: --auto-rejoin") || output.contains("start them first"),
         "{output}"
     );
 }
@@ -256,7 +256,7 @@ fn a_restore_before_a_late_mount_can_be_disabled_and_is_reported() {
     );
     std::fs::rename(&dir, &volume).unwrap();
     let disabled = [&flag, "--disable-actions=archive_restore"];
-    assert_refuses(&mut group, &disabled, "varveutl restore --from");
+    assert_refuses(&mut group, &disabled, "&& varve recover --");
 
     archive(&mut group);
     assert_eq!(value(&group, 0, "account"), VALUE);

@@ -4,6 +4,8 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 use varve_state::directory::advice::{RUNBOOKS, Remedy, Subject};
+use varve_state::directory::layout::DataDir;
+use varve_state::directory::shell::path as quote;
 
 use self::doctor::{
     check_users, compare_hashes, defragment, free_space, list_alarms, remove_member, show_space,
@@ -56,13 +58,8 @@ remedies! {
     Rejoin => rejoin,
     RemoveMember => remove_member,
     MoveAside => move_aside,
-    RollForward => roll_forward,
     FreeSpace => free_space,
-    ForceNewCluster => force_new_cluster,
-    RollForwardToDamage => roll_forward_to_damage,
-    RestoreDatabase => restore_database,
-    RestoreArchive => restore_archive,
-    RestoreBackup => restore_backup,
+    Recover => recover,
     Salvage => salvage,
 }
 
@@ -95,8 +92,7 @@ fn zero(path: &Path) {
 }
 
 fn shell(group: &Group, line: &str) -> Output {
-    let programs =
-        ["varveutl", "varvectl", "etcd-dump-db", "etcd-dump-wal"].map(varve_testkit::program);
+    let programs = ["varveutl", "varvectl", "varve"].map(varve_testkit::program);
     let (dir, rest) = (
         programs[0].parent().unwrap(),
         std::env::var("PATH").unwrap(),
@@ -126,6 +122,10 @@ fn number_after(text: &str, label: &str) -> u64 {
 fn next(message: &str, remedy: Remedy) -> Option<String> {
     let (_, rest) = message.split_once(" in the guide. Next ")?;
     let printed = rest.split_once(": ")?.1.lines().next()?;
+    // A member that waits for its peers advises a recovery until they respond.
+    if printed.contains("varve recover ") != (remedy == Remedy::Recover) {
+        return None;
+    }
     let template = remedy.for_cluster();
     let mut words = template.split_whitespace().filter(|word| *word != "''");
     assert!(
@@ -159,17 +159,28 @@ fn advised(group: &mut Group, seat: usize, remedy: Remedy) -> String {
     step
 }
 
-/// Runs a restore, and starts the first member with the flags that it prints.
-fn restore_and_start(group: &mut Group, command: &str) {
-    let notes = run(group, command, 0);
-    let member = format!("one member: m0={}", group.seats[0].peer_url());
-    assert!(notes.contains(&member), "{notes}");
-    assert!(notes.contains("keep the member's other flags"), "{notes}");
-    let (_, flags) = notes.split_once("with: varve ").unwrap();
-    let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
-    group.seats[0].flags = flags.lines().map(str::to_owned).collect();
+/// Runs `command` and the last line of its plan, and starts the first member with unchanged flags. `sources` are in the
+/// group's directory. Returns the result of the recovery.
+fn recover_and_start(group: &mut Group, command: &str, sources: &[&str]) -> String {
+    let path = |name: &&str| quote(&group.dir.path().join(name));
+    let sources: Vec<_> = sources.iter().map(path).collect();
+    let (command, plan) = (format!("{command} {}", sources.join(" ")), path(&"plan"));
+    let line = format!(r#"{command} > {plan} && eval "$(sed -n 's/^Next command: //p' {plan})""#);
+    let output = shell(group, &line);
+    let plan = std::fs::read_to_string(group.dir.path().join("plan")).unwrap();
+    let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert!(output.status.success(), "{line}\n{plan}{text}");
     group.restart(0);
-    assert_eq!(value(group, 0, "account"), VALUE);
+    assert_eq!(value(group, 0, "account"), VALUE, "{plan}{text}");
+    text
+}
+
+/// The flags with which a restore creates the first member alone, in `dir`.
+fn restore_flags(group: &Group, dir: &Path) -> String {
+    let (dir, peer) = (quote(dir), group.seats[0].peer_url());
+    format!(
+        "--data-dir {dir} --name m0 --initial-cluster m0={peer} --initial-advertise-peer-urls {peer} --initial-cluster-token tkn"
+    )
 }
 
 fn save_backup(group: &Group) {
@@ -297,11 +308,10 @@ fn restored() -> Group {
     group.seats[0].stop();
     let seat = &group.seats[0];
     let (dir, wal_dir) = (seat.data_dir.clone(), wal(&group, 0));
-    let member = varve_state::directory::advice::restore_flags(
-        &dir,
-        Some(&wal_dir),
-        ["m0", &seat.peer_url(), &group.initial_cluster(&[0])],
-        Some("tkn"),
+    let member = format!(
+        "{} --wal-dir {}",
+        restore_flags(&group, &dir),
+        quote(&wal_dir)
     );
     for dir in [dir, wal_dir] {
         std::fs::remove_dir_all(dir).unwrap();
@@ -324,9 +334,11 @@ fn with_later_write() -> Group {
     group
 }
 
-fn roll_forward(remedy: Remedy) {
+#[test]
+fn a_snapshot_is_rolled_forward_with_the_wal() {
     // Up to four zeroed pages look like an interrupted creation, so that the database is missing rather than corrupt.
     const NEW_BYTES: usize = 4 * 4096;
+    let remedy = Remedy::Recover;
     for zeros in [None, Some(NEW_BYTES), Some(1 << 20)] {
         let mut group = with_later_write();
         let last = revision(&group);
@@ -345,20 +357,23 @@ fn roll_forward(remedy: Remedy) {
             assert!(flip(&database(&group)) > 0);
             advised(&mut group, 0, remedy)
         };
-        assert!(command.contains("--initial-cluster-token tkn"), "{command}");
-        restore_and_start(&mut group, &command);
+        let flags = command.replace('=', " ");
+        assert!(flags.contains("--initial-cluster-token tkn"), "{command}");
+        let result = recover_and_start(&mut group, &command, &["BACKUP"]);
         assert_eq!(value(&group, 0, "later"), "x");
-        assert_eq!(revision(&group), last);
+        assert_eq!(number_after(&result, "Recovered revision "), last);
+        assert!(revision(&group) > last);
     }
 }
 
-fn roll_forward_to_damage(remedy: Remedy) {
-    roll_forward_to_damage_of(cluster(1, &[BTREE]), remedy, true);
-    roll_forward_to_damage_of(restored(), remedy, false);
+#[test]
+fn a_stale_database_is_rolled_forward_to_the_corruption() {
+    roll_forward_to_damage(cluster(1, &[BTREE]));
+    // This WAL lacks the entry that wrote the database's newest value.
+    roll_forward_to_damage(restored());
 }
 
-/// The WAL proves that the database is its own only if it has the entry that wrote the newest value.
-fn roll_forward_to_damage_of(mut group: Group, remedy: Remedy, is_proven: bool) {
+fn roll_forward_to_damage(mut group: Group) {
     const MARK: &str = "the corruption is here";
     group.seats[0].stop();
     // A full disk leaves the database behind in the same way.
@@ -378,16 +393,8 @@ fn roll_forward_to_damage_of(mut group: Group, remedy: Remedy, is_proven: bool) 
     bytes[at.unwrap()] ^= 1;
     std::fs::write(segment, bytes).unwrap();
 
-    let command = advised(&mut group, 0, remedy);
-    let refusal = run(&group, &command, 1);
-    let index = number_after(&refusal, "--to-index ");
-    let mut command = format!("{command} --to-index {index}");
-    if !is_proven {
-        assert!(group.seats[0].output().contains("add --allow-unproven"));
-        assert!(run(&group, &command, 1).contains("--allow-unproven"));
-        command += " --allow-unproven";
-    }
-    restore_and_start(&mut group, &command);
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
     assert_eq!(value(&group, 0, "later"), "x");
 }
 
@@ -415,15 +422,15 @@ fn with_shortened_wal() -> Group {
     group
 }
 
-fn force_new_cluster(remedy: Remedy) {
+#[test]
+fn the_only_voter_keeps_the_writes_that_its_wal_has_lost() {
     let mut group = with_shortened_wal();
-    let flag = advised(&mut group, 0, remedy);
-    group.seats[0].flags.push(flag);
-    group.restart(0);
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
     assert_eq!(value(&group, 0, "later"), "x");
 }
 
-fn restore_database(remedy: Remedy) {
+fn recover(remedy: Remedy) {
     for engine in [BTREE, LSM] {
         let mut group = cluster(1, &[engine]);
         group.ctl(&[0], &["put", "later", "x"]);
@@ -431,22 +438,21 @@ fn restore_database(remedy: Remedy) {
         group.seats[0].stop();
         assert!(flip(&wal(&group, 0)) > 0);
         let command = advised(&mut group, 0, remedy);
-        let dump = "etcd-dump-wal --skip-corrupt";
-        assert!(group.seats[0].output().contains(dump));
-        assert!(run(&group, &format!("{dump} wal*0"), 1).contains("later"));
-        restore_and_start(&mut group, &command);
+        recover_and_start(&mut group, &command, &[]);
+        assert_eq!(value(&group, 0, "later"), "x");
         assert!(revision(&group) > last);
     }
 }
 
-fn restore_archive(remedy: Remedy) {
+#[test]
+fn the_archive_replaces_lost_or_corrupt_files() {
     for is_lost in [true, false] {
-        restore_archive_after(remedy, is_lost);
+        restore_archive_after(is_lost);
     }
 }
 
 /// The member's files are either lost or corrupt.
-fn restore_archive_after(remedy: Remedy, is_lost: bool) {
+fn restore_archive_after(is_lost: bool) {
     let archive = crate::harness::scratch();
     let flag = format!("--archive=file://{}", archive.path().display());
     let mut group = cluster(
@@ -473,8 +479,8 @@ fn restore_archive_after(remedy: Remedy, is_lost: bool) {
         assert!(flip(&wal(&group, 0)) > 0);
         zero(&database(&group));
     }
-    let command = advised(&mut group, 0, remedy);
-    restore_and_start(&mut group, &command);
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
 }
 
 #[test]
@@ -514,37 +520,50 @@ fn a_restore_stays_on_the_members_volume() {
     std::fs::rename(&link, &volume).unwrap();
     std::os::unix::fs::symlink(&volume, &link).unwrap();
     assert!(flip(&wal(&group, 0)) > 0);
-    let command = advised(&mut group, 0, Remedy::RestoreDatabase);
-    restore_and_start(&mut group, &command);
-    assert!(volume.join("files.restored/member/snap/db").is_file());
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
+    assert!(link.is_symlink() && volume.join("member/snap/db").is_file());
 }
 
-fn restore_backup(remedy: Remedy) {
+#[test]
+fn a_snapshot_replaces_corrupt_files() {
     let mut group = cluster(1, &[BTREE]);
     save_backup(&group);
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
     zero(&database(&group));
-    let command = advised(&mut group, 0, remedy);
+    let command = advised(&mut group, 0, Remedy::Recover);
     // Nothing is left to show whether other members have joined it.
     let log = group.seats[0].output();
+    assert!(log.contains("other members, start them first"), "{log}");
+    // Nor does anything connect the snapshot with the WAL's readable part.
+    let backup = quote(&group.dir.path().join("BACKUP"));
+    let refusal = run(&group, &format!("{command} {backup}"), 1);
     assert!(
-        log.contains("only if no other members can form a quorum or have later writes"),
-        "{log}"
+        refusal.contains(&format!("pass --use {backup}")),
+        "{refusal}"
     );
-    restore_and_start(&mut group, &command);
+    recover_and_start(&mut group, &format!("{command} --use"), &["BACKUP"]);
+}
+
+#[test]
+fn an_interrupted_recovery_is_repeated() {
+    let mut group = cluster(1, &[]);
+    group.seats[0].stop();
+    std::fs::create_dir(DataDir::new(&group.seats[0].data_dir, None).recovery()).unwrap();
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
 }
 
 fn salvage(remedy: Remedy) {
-    let mut group = cluster(1, &[]);
+    let mut group = cluster(1, &[BTREE]);
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
-    let refusal = run(
-        &group,
-        "varveutl promote it*0\\) --source-wal-dir wal*0 --dry-run",
-        1,
-    );
-    let command = next(&refusal, remedy).unwrap();
+    let command = remedy.command(&Subject {
+        data_dir: group.seats[0].data_dir.clone(),
+        wal_dir: Some(wal(&group, 0)),
+        ..Subject::default()
+    });
     // The corrupt WAL cannot confirm that the database has every write.
     let report = run(&group, &command, 3);
     assert!(!report.contains("specify --wal-dir"), "{report}");

@@ -302,7 +302,7 @@ async fn report_without_members(
         .step("Check --endpoints. A secure cluster also needs --certs-dir, and --cert-name to choose a certificate.")
         .step("If a member is running, read its log. It may reject a revoked client certificate, or be waiting for peers whose certificates have expired.")
         .step("Start any stopped members with their data directories.")
-        .step("Only if members are permanently lost, follow \"Recovering from quorum loss\" in the guide. If none has data, follow \"Restore a cluster\", with your newest backup or the archive.");
+        .step("Only if members are permanently lost, run varve recover on one that has data, or on any if none has. See \"Recover a cluster\" in the guide.");
         report.findings.insert(0, finding);
         return report.print(context);
     }
@@ -323,7 +323,7 @@ async fn report_without_members(
         (true, true) => leaderless("Only learners responded, and they have no leader; the voters may still be serving"),
         (true, false) => leaderless(NO_LEADER_SEEN)
             .step("Check every other member, through --endpoints or on its own machine, because those that responded may only be partitioned from the others.")
-            .step("If a quorum is permanently lost, follow \"Recovering from quorum loss\" in the guide on a surviving voter."),
+            .step("If a quorum is permanently lost, stop a surviving member, and run varve recover there with its settings. See \"Recover a cluster\" in the guide."),
         _ if has_timed_out => Finding::bad(
             "The cluster did not respond in time",
             "A member still reports a leader, so the cluster may only be slow.",

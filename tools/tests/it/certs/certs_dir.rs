@@ -217,7 +217,7 @@ fn a_restore_takes_the_servers_flags_and_the_others_join() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_member_that_follows_the_advice_to_restore_keeps_tls() {
+fn a_member_that_follows_the_advice_to_recover_keeps_tls() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let a = pki.member("a");
     pki.certs("create tls --client alice");
@@ -226,14 +226,22 @@ fn a_member_that_follows_the_advice_to_restore_keeps_tls() {
     wait_for("a write", || pki.dir_ctl(a, "put key value").ok());
     old.stop(TIMEOUT).unwrap();
     fs::remove_dir_all(pki.path("a.etcd/member/wal")).unwrap();
-    let _failed = pki.spawn(&program("varve"), "failed", &own);
-    let restore = wait_for("the advice", || {
+    let mut failed = pki.spawn(&program("varve"), "failed", &own);
+    let recover = wait_for("the advice", || {
         let log = fs::read_to_string(pki.path("failed.log")).unwrap();
-        let (_, command) = log.split_once("later writes: varveutl ")?;
-        Some(command.split_once('"')?.0.replace('\'', ""))
+        let (_, command) = log.split_once("Next command: ")?;
+        Some(command.split_once('"')?.0.to_owned())
     });
-    let start = after(&notes(&pki, &restore), ": varve ").replace('\'', "");
-    let _restored = pki.spawn(&program("varve"), "restored", &start);
+    failed.wait(TIMEOUT).unwrap();
+    // The member's paths are relative, and the operator is in another directory.
+    let line = format!(r#"{recover} > plan && eval "$(sed -n 's/^Next command: //p' plan)""#);
+    let (varve, rest) = (program("varve"), std::env::var("PATH").unwrap());
+    let path = format!("{}:{rest}", varve.parent().unwrap().display());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &line]).env("PATH", path).current_dir("/");
+    let output = shell.output().unwrap();
+    assert!(output.status.success(), "{line}: {output:?}");
+    let _recovered = pki.spawn(&varve, "recovered", &own);
     let read = wait_for("a read", || pki.dir_ctl(a, "get key").ok());
     assert_eq!(read, "key\nvalue\n");
 }

@@ -1,5 +1,5 @@
 //! The flags that select an archive and a recovery target.
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::Result;
 use clap::{Args, Subcommand};
@@ -35,11 +35,20 @@ pub struct Location {
 
 impl Location {
     pub(crate) fn open(&self) -> Result<Archive> {
-        let keys = self
-            .archive_key_file
-            .as_deref()
-            .map(Keys::load)
-            .transpose()?;
+        self.open_with(self.archive_key_file.as_deref())
+    }
+
+    /// Without `--archive-key-file`, uses `key_file` if the archive needs a key. A new member's key may not exist yet.
+    pub(crate) fn open_or_decrypt(&self, key_file: Option<&Path>) -> Result<Archive> {
+        let archive = self.open()?;
+        if self.archive_key_file.is_none() && key_file.is_some() && archive.check_keys().is_err() {
+            return self.open_with(key_file);
+        }
+        Ok(archive)
+    }
+
+    fn open_with(&self, key_file: Option<&Path>) -> Result<Archive> {
+        let keys = key_file.map(Keys::load).transpose()?;
         let mut repository = Repository::for_reading(&self.from)?.with_keys(keys);
         if let Some(parallel) = self.parallel {
             repository = repository.with_concurrency(parallel.into());

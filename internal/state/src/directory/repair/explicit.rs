@@ -14,6 +14,7 @@ use crate::directory::evidence::{
 };
 use crate::directory::plan;
 use crate::directory::read_only::ReadOnlyFs;
+use crate::directory::shell;
 
 /// Where the member's data should come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +47,35 @@ pub struct Plan {
 
 const NOT_A_DATABASE: &str = "this command replaces only a database, and needs an intact WAL. Check --data-dir and \
     --wal-dir. Otherwise start the member: it recovers, or prints the next step";
+
+/// The command that recovers a member without peers or an archive, whose files have its name and URLs.
+fn recover_alone(member: &Subject, found: &Examination) -> Option<String> {
+    // The Raft snapshot of a restore has no names, but its first entries do.
+    let logged = found
+        .scan
+        .members_after(Cluster::new(0, 0), 0..found.commit);
+    let lists = [found.members(), logged];
+    let own = lists
+        .iter()
+        .filter_map(|list| list.member(found.member_id()?))
+        .find(|own| !own.name.is_empty())?;
+    let word = |text: &str| (!text.is_empty()).then(|| shell::word(text.as_bytes()));
+    let flags = shell::flags([
+        ("data-dir", Some(shell::path(&member.data_dir))),
+        ("wal-dir", member.wal_dir.as_deref().map(shell::path)),
+        ("name", word(&own.name)),
+        (
+            "initial-advertise-peer-urls",
+            word(&own.peer_urls.join(",")),
+        ),
+        (
+            "initial-cluster-token",
+            member.token.as_deref().and_then(word),
+        ),
+        ("backend", word(&member.engine)),
+    ]);
+    Some(format!("varve recover {flags}"))
+}
 
 impl Files {
     /// Reads the whole directory and plans its repair from `source`, or else from the safest one. Changes nothing.
@@ -105,26 +135,21 @@ impl Files {
         })
     }
 
-    /// Most of the member's flags are unknown here, so its name and URLs come from its files.
     fn advise(&self, advice: Advice, found: &Examination, flags: Option<&Subject>) -> String {
-        // The Raft snapshot of a restore has no names, but its first entries do.
-        let logged = found
-            .scan
-            .members_after(Cluster::new(0, 0), 0..found.commit);
-        let lists = [found.members(), logged];
-        let mut own = lists
-            .iter()
-            .filter_map(|list| list.member(found.member_id()?));
-        let token = flags.and_then(|it| it.token.as_deref());
-        let subject = match own.find(|own| !own.name.is_empty()) {
-            Some(own) => advice::subject(&self.dir, &own.name, &own.peer_urls, token),
-            None => advice::subject(&self.dir, "NAME", &["PEER_URL".to_owned()], token),
-        };
-        advice.for_member(&Subject {
+        let mut member = Subject {
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
             config_file: flags.and_then(|it| it.config_file.as_deref().map(advice::absolute)),
-            ..subject
-        })
+            ..advice::subject(&self.dir, flags.and_then(|it| it.token.as_deref()))
+        };
+        member.recover = match &member.config_file {
+            Some(file) => advice::recover_with_file(file),
+            None if advice == advice::WAL_IS_TOO_SHORT => {
+                recover_alone(&member, found).unwrap_or_default()
+            }
+            // A command without the member's archive and peers could choose older data.
+            None => String::new(),
+        };
+        advice.for_member(&member)
     }
 
     fn choose(
@@ -159,7 +184,8 @@ impl Files {
                 (Some(_), EngineKind::Btree) if local.log == Log::Intact => {
                     ReadOnlyFs::strictly(&self.fs, |fs| check_received(fs, &found.database.path()))?
                         .err()
-                        .map(|_| self.advise(advice::BROKEN_PAGES, found, flags))
+                        .map(|_| self.advise(advice::BROKEN_FILES, found, flags))
+                        .map(|advice| format!("the database's pages are broken. {advice}"))
                 }
                 _ => Some(
                     "--from database needs a btree file that fails only its checksums".to_owned(),
@@ -176,7 +202,7 @@ impl Files {
                 ))
             }
             Source::Wal => found.wal_objection().map(|reason| {
-                // A roll-forward would serve a second cluster beside them.
+                // A recovery would serve a second cluster beside them.
                 let advice = if has_peers {
                     advice::PEERS_HAVE_DATA
                 } else {

@@ -1,10 +1,13 @@
-//! The archive is the next step only if nothing else has later writes.
+//! A recovery uses the archive only if nothing else has later writes.
 use varve_state::directory::advice::Remedy;
 
-use super::{ALL, BTREE, advised, cluster, restore_and_start, wal};
+use super::{
+    ALL, BTREE, advised, cluster, quote, recover_and_start, restore_flags, run, save_backup, shell,
+    wal,
+};
 use crate::cluster::group::{Group, wait_for};
 use crate::cluster::operator::{copy_dir, value, wait_logged};
-use crate::cluster::repair::{failed_start, flip};
+use crate::cluster::repair::flip;
 use crate::harness::scratch;
 
 fn archived(members: usize) -> (Group, tempfile::TempDir) {
@@ -50,11 +53,7 @@ fn a_member_whose_peers_are_down_is_told_to_start_them() {
     assert!(!group.seats[0].wait_end().success());
     let log = group.seats[0].output();
     assert!(log.contains("start them first"), "{log}");
-    assert!(log.contains("a new cluster token"), "{log}");
-    assert!(
-        log.contains("only if no other members can form a quorum or have later writes"),
-        "{log}"
-    );
+    assert!(log.contains("&& varve recover --"), "{log}");
 }
 
 #[test]
@@ -70,12 +69,14 @@ fn the_only_member_restores_the_newer_of_its_database_and_its_archive() {
     wait_archived(&group, 0, 3);
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
-    advised(&mut group, 0, Remedy::RestoreDatabase);
+    let command = advised(&mut group, 0, Remedy::Recover);
+    let plan = run(&group, &command, 0);
+    assert!(plan.contains("\n  Use "), "{plan}");
 
     std::fs::remove_dir_all(&snap).unwrap();
     std::fs::rename(&stale, &snap).unwrap();
-    let command = advised(&mut group, 0, Remedy::RestoreArchive);
-    restore_and_start(&mut group, &command);
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
     assert_eq!(value(&group, 0, "later"), "x");
 }
 
@@ -85,13 +86,95 @@ fn an_unreadable_archive_is_reported_with_its_cause() {
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
     archive.close().unwrap();
-    let log = failed_start(&mut group, 0);
-    assert!(log.contains("failed to read the archive"), "{log}");
-    assert!(!log.contains("Next command"), "{log}");
+    let command = advised(&mut group, 0, Remedy::Recover);
+    let refusal = run(&group, &command, 1);
+    assert!(
+        refusal.contains("failed to read file://") && refusal.contains("unreadable: "),
+        "{refusal}"
+    );
+    assert!(!refusal.contains("Next command"), "{refusal}");
 }
 
 #[test]
-fn leftover_files_do_not_block_the_printed_restore() {
+fn a_database_without_a_wal_keeps_the_writes_that_its_archive_lacks() {
+    let (mut group, _archive) = archived(1);
+    group.seats[0].stop();
+    let flags = std::mem::replace(&mut group.flags, vec![BTREE.to_owned()]);
+    group.restart(0);
+    group.ctl(&[0], &["put", "later", "x"]);
+    group.seats[0].stop();
+    group.flags = flags;
+    std::fs::remove_dir_all(wal(&group, 0)).unwrap();
+    let command = advised(&mut group, 0, Remedy::Recover);
+    // Only the WAL could have shown that the database continues the archive.
+    let own = quote(&group.seats[0].data_dir);
+    let refusal = run(&group, &command, 1);
+    assert!(
+        refusal.contains(&format!("To choose, pass --use {own}")),
+        "{refusal}"
+    );
+    recover_and_start(&mut group, &format!("{command} --use {own}"), &[]);
+    assert_eq!(value(&group, 0, "later"), "x");
+}
+
+#[test]
+fn doctor_reports_an_archive_that_needs_a_timeline() {
+    let (mut group, archive) = archived(1);
+    let doctor = format!(
+        "varvectl doctor --endpoints {}",
+        group.seats[0].client_url()
+    );
+    let report = |group: &Group| String::from_utf8(shell(group, &doctor).stdout).unwrap();
+    assert!(report(&group).contains("Backups: the archive is up to date"));
+    save_backup(&group);
+    lose(&mut group, 0);
+    let member = restore_flags(&group, &group.seats[0].data_dir).replace("token tkn", "token new");
+    run(
+        &group,
+        &format!("varveutl snapshot restore BACKUP {member}"),
+        0,
+    );
+    group.restart(0);
+    let report = wait_for("the finding", || {
+        Some(report(&group)).filter(|it| it.contains("another cluster's history"))
+    });
+    assert!(
+        report.contains("Backups: an archive needs attention"),
+        "{report}"
+    );
+    let verify = format!(
+        "varveutl archive verify --from file://{}",
+        archive.path().display()
+    );
+    assert!(run(&group, &verify, 1).contains("--timeline"));
+}
+
+#[test]
+fn a_restore_uses_the_key_in_the_configuration_file() {
+    let (mut group, archive) = (cluster(1, &[BTREE]), scratch());
+    group.seats[0].stop();
+    run(&group, "varveutl archive keygen key", 0);
+    let (url, key) = (
+        format!("file://{}", archive.path().display()),
+        group.dir.path().join("key"),
+    );
+    group.flags.extend([
+        format!("--archive={url}"),
+        format!("--archive-key-file={}", key.display()),
+        "--archive-lag=200ms".to_owned(),
+    ]);
+    group.restart(0);
+    wait_archived(&group, 0, 2);
+    group.seats[0].stop();
+    let restore = format!("varveutl restore --from {url} --data-dir new");
+    run(&group, &restore, 1);
+    std::fs::write(group.dir.path().join("m0.yml"), "archive-key-file: key\n").unwrap();
+    let notes = run(&group, &format!("{restore} --config-file m0.yml"), 0);
+    assert!(notes.contains("restored revision 2 "), "{notes}");
+}
+
+#[test]
+fn leftover_files_do_not_block_the_printed_recovery() {
     let (mut group, _archive) = archived(1);
     group.seats[0].stop();
     for dir in [
@@ -100,9 +183,9 @@ fn leftover_files_do_not_block_the_printed_restore() {
     ] {
         std::fs::remove_dir_all(dir).unwrap();
     }
-    let command = advised(&mut group, 0, Remedy::RestoreArchive);
+    let command = advised(&mut group, 0, Remedy::Recover);
     assert!(group.seats[0].output().contains("contains other files"));
-    restore_and_start(&mut group, &command);
+    recover_and_start(&mut group, &command, &[]);
 }
 
 #[test]

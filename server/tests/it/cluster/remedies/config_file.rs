@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use varve_state::directory::advice::Remedy;
 
 use super::{
-    LSM, advised, cluster, database, next, run, wal, with_later_write, with_shortened_wal,
+    LSM, advised, cluster, database, next, quote, recover_and_start, run, wal, with_later_write,
 };
 use crate::cluster::group::Group;
 use crate::cluster::operator::value;
@@ -43,20 +43,6 @@ impl ConfigFile {
         }
         std::fs::write(Self::path(group), self.0.to_string()).unwrap();
     }
-
-    /// Runs a restore, and does what it says.
-    fn restore_and_start(mut self, group: &mut Group, command: &str) {
-        let notes = run(group, command, 0);
-        let (keys, start) = notes
-            .split_once(" in the configuration file, and ")
-            .unwrap();
-        self.set(group, keys.rsplit_once("note: set ").unwrap().1);
-        let (_, flags) = start.split_once("with: varve ").unwrap();
-        let flags = run(group, &format!("printf '%s\\n' {flags}"), 0);
-        group.flags = flags.lines().map(str::to_owned).collect();
-        group.restart(0);
-        assert_eq!(value(group, 0, "account"), VALUE);
-    }
 }
 
 /// The advice of the first member's failed start.
@@ -68,8 +54,11 @@ fn last_advice(group: &mut Group) -> String {
 
 #[test]
 fn a_member_with_a_configuration_file_is_told_the_key() {
-    let mut group = with_shortened_wal();
+    let mut group = cluster(1, &[]);
+    group.seats[0].stop();
+    assert!(flip(&group.seats[0].data_dir.join("member/snap")) > 0);
     let mut file = ConfigFile::new(&mut group, None);
+    file.set(&group, "auto-repair: false");
     let advice = last_advice(&mut group);
     let (_, step) = advice.split_once("Next key in ").expect(&advice);
     let (path, key) = step.split_once(": ").unwrap();
@@ -77,7 +66,7 @@ fn a_member_with_a_configuration_file_is_told_the_key() {
     assert_eq!(Path::new(&path), ConfigFile::path(&group));
     file.set(&group, key);
     group.restart(0);
-    assert_eq!(value(&group, 0, "later"), "x");
+    assert_eq!(value(&group, 0, "account"), VALUE);
 }
 
 #[test]
@@ -95,25 +84,62 @@ fn a_flag_that_overrides_the_file_is_corrected_by_a_flag() {
 }
 
 #[test]
-fn a_restore_recreates_the_member_of_a_configuration_file() {
+fn a_recovery_recreates_the_member_of_a_configuration_file() {
     let mut group = cluster(1, &[LSM]);
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
-    let file = ConfigFile::new(&mut group, Some("lsm"));
-    let command = advised(&mut group, 0, Remedy::RestoreDatabase);
-    file.restore_and_start(&mut group, &command);
+    ConfigFile::new(&mut group, Some("lsm"));
+    let command = advised(&mut group, 0, Remedy::Recover);
+    recover_and_start(&mut group, &command, &[]);
 }
 
 #[test]
-fn a_repair_passes_the_file_and_the_engine_on_to_a_restore() {
+fn a_repair_passes_the_file_and_the_engine_on_to_a_recovery() {
     let mut group = with_later_write();
     group.seats[0].stop();
     for suffix in ["", "sums"] {
         std::fs::remove_file(database(&group).with_extension(suffix)).unwrap();
     }
-    let file = ConfigFile::new(&mut group, Some("lsm"));
+    ConfigFile::new(&mut group, Some("lsm"));
     let repair = advised(&mut group, 0, Remedy::Repair);
-    let command = next(&run(&group, &repair, 1), Remedy::RollForward).unwrap();
-    file.restore_and_start(&mut group, &command);
+    let command = next(&run(&group, &repair, 1), Remedy::Recover).unwrap();
+    recover_and_start(&mut group, &command, &["BACKUP"]);
     assert_eq!(value(&group, 0, "later"), "x");
+}
+
+#[test]
+fn a_failed_promotion_leads_to_a_recovery() {
+    let mut group = cluster(1, &[]);
+    group.seats[0].stop();
+    assert!(flip(&wal(&group, 0)) > 0);
+    let promote = "varveutl promote it*0\\) --source-wal-dir wal*0 --dry-run";
+    // Without the settings, a command would miss the archive.
+    let refusal = run(&group, promote, 1);
+    assert!(
+        refusal.contains("run varve recover") && !refusal.contains("Next command"),
+        "{refusal}"
+    );
+    ConfigFile::new(&mut group, None);
+    let file = quote(&ConfigFile::path(&group));
+    let refusal = run(&group, &format!("{promote} --config-file {file}"), 1);
+    recover_and_start(&mut group, &next(&refusal, Remedy::Recover).unwrap(), &[]);
+}
+
+#[test]
+fn a_recovery_keeps_the_settings_from_variables() {
+    let mut group = cluster(1, &[]);
+    group.seats[0].stop();
+    assert!(flip(&wal(&group, 0)) > 0);
+    let variable = format!("ETCD_WAL_DIR={}", wal(&group, 0).display());
+    let seat = &mut group.seats[0];
+    let flags = std::mem::take(&mut seat.flags);
+    let varve = std::mem::replace(&mut seat.program.path, "/usr/bin/env".into());
+    seat.program
+        .flags
+        .splice(..0, [variable, varve.display().to_string()]);
+    let command = advised(&mut group, 0, Remedy::Recover);
+    group.seats[0].flags = flags;
+    group.seats[0].program = crate::harness::binary();
+    recover_and_start(&mut group, &command, &[]);
+    assert!(wal(&group, 0).join("before-recovery-1").is_dir());
 }

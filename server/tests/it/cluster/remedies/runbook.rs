@@ -1,12 +1,12 @@
-//! The recoveries that a message leaves to the guide, because only the operator can choose their source.
+//! The recoveries that need a source besides the member's own files.
 use varve_state::directory::advice::Remedy;
 
 use super::{
-    BTREE, advised, cluster, database, number_after, restore_and_start, revision, run, wal,
+    BTREE, advised, cluster, database, recover_and_start, restore_flags, revision, run, wal,
     with_later_write, zero,
 };
 use crate::cluster::group::Group;
-use crate::cluster::operator::{value, wait_logged};
+use crate::cluster::operator::value;
 use crate::cluster::repair::{assert_serves_the_value, flip};
 use crate::harness::binary;
 
@@ -23,35 +23,24 @@ fn the_only_voter_with_a_corrupt_wal_is_compared_with_its_learner() {
     group.seats[0].stop();
     assert!(flip(&wal(&group, 0)) > 0);
     group.start(learner, &[0, learner], "existing");
-    group.start(0, &[0], "new");
-    wait_logged(&group, 0, "use the source with the latest writes");
-    group.seats[0].kill();
+    let command = advised(&mut group, 0, Remedy::Recover);
     group.seats[learner].stop();
-
-    // These are the runbook's steps.
-    let standby = run(&group, "varveutl promote m1 --dry-run", 0);
-    let database = run(&group, "etcd-dump-db info it*0\\)", 0);
-    let position = |text: &str, label| {
-        let line = text.lines().find(|line| line.contains(label)).unwrap();
-        ["term ", "index "].map(|name| number_after(line, name))
-    };
-    assert!(
-        position(&database, "applied") > position(&standby, "Last entry"),
-        "{database}{standby}"
+    let command = format!("{command} --alone");
+    let plan = run(
+        &group,
+        &format!("{command} {}/m1", group.dir.path().display()),
+        1,
     );
-    recover_first_member(&mut group, "snapshot restore it*0\\) --skip-hash-check");
+    let (_, choice) = plan.split_once("To choose, pass ").expect(&plan);
+    let (choice, _) = choice.split_once(", or else ").unwrap();
+    recover_and_start(&mut group, &format!("{command} {choice}"), &["m1"]);
+    assert_eq!(value(&group, 0, "later"), "x");
 }
 
-/// Runs a runbook's restore, and checks that the result has the key `later`.
+/// Runs a restore, and checks that the result has the key `later`.
 fn recover_first_member(group: &mut Group, restore: &str) {
-    let peer = group.seats[0].peer_url();
-    let member =
-        format!("--name m0 --initial-cluster m0={peer} --initial-advertise-peer-urls {peer}");
-    run(
-        group,
-        &format!("varveutl {restore} --data-dir new {member}"),
-        0,
-    );
+    let member = restore_flags(group, "new".as_ref());
+    run(group, &format!("varveutl {restore} {member}"), 0);
     group.seats[0].data_dir = group.dir.path().join("new");
     group.seats[0].flags.clear();
     group.restart(0);
@@ -79,18 +68,21 @@ fn the_snapshot_that_a_member_was_restored_from_can_be_rolled_forward() {
     let last = revision(&group);
     group.seats[0].stop();
     assert!(flip(&database(&group)) > 0);
-    let command = advised(&mut group, 0, Remedy::RollForward);
-    let refusal = run(&group, &command.replace("BACKUP", "ORIGIN"), 1);
+    let roll = "--ignore-database --include-uncommitted it*0\\) --source-wal-dir wal*0";
+    let refusal = run(
+        &group,
+        &format!("varveutl restore --snapshot ORIGIN {roll} --data-dir new"),
+        1,
+    );
     assert!(refusal.contains("repeat that restore"), "{refusal}");
 
-    let peer = group.seats[0].peer_url();
-    let again = format!(
-        "varveutl snapshot restore ORIGIN --data-dir again --name m0 --initial-cluster m0={peer} \
-         --initial-advertise-peer-urls {peer} --initial-cluster-token tkn"
+    let again = restore_flags(&group, "again".as_ref());
+    run(
+        &group,
+        &format!("varveutl snapshot restore ORIGIN {again}"),
+        0,
     );
-    run(&group, &again, 0);
-    let command = command.replace("BACKUP", "again --skip-hash-check --allow-unproven");
-    restore_and_start(&mut group, &command);
-    assert_eq!(value(&group, 0, "later"), "x");
+    let restore = format!("restore --snapshot again --skip-hash-check --allow-unproven {roll}");
+    recover_first_member(&mut group, &restore);
     assert_eq!(revision(&group), last);
 }
