@@ -246,8 +246,7 @@ impl Chosen<'_> {
         let mut notes = Vec::new();
         if end > committed {
             notes.push(format!(
-                "Entries {} to {end} are not known to be committed. They are kept, because clients may have seen them.",
-                committed + 1
+                "The entries after index {committed} are not known to be committed. They are kept, because clients may have seen them."
             ));
         }
         for (at, source) in sources.iter().enumerate() {

@@ -30,7 +30,7 @@ use crate::directory::packed::unpack;
 use crate::directory::plan::check_pages;
 use crate::directory::read_only::ReadOnlyFs;
 use crate::directory::replay::offline::{applier_without_log, open_store, without_commits};
-use crate::directory::replay::{Log, Role, Segments, Stored};
+use crate::directory::replay::{Log, Role, Scratch, Segments, Stored};
 use crate::promotion::source::Source as Standby;
 
 type Failure = Box<dyn Error>;
@@ -152,8 +152,22 @@ impl Source {
     }
 
     fn read_path(&mut self, request: &Request, found: &Located) -> Result<(), Failure> {
+        let paths = found
+            .path
+            .canonicalize()
+            .ok()
+            .zip(request.dir.member().canonicalize().ok());
+        // The member's own source has taken the lock on its files.
+        let fs = match paths {
+            Some((path, member)) if path.starts_with(&member) => {
+                ReadOnlyFs::new(request.fs.clone()).shared()
+            }
+            _ => request.fs.clone(),
+        };
         let parts = match found.kind {
-            Kind::Database | Kind::Packed(_) => return self.read_snapshot(request, found),
+            Kind::Database | Kind::Packed(_) => {
+                return self.read_snapshot(&fs, &request.scratch, found);
+            }
             Kind::DataDir | Kind::MemberDir => (true, true),
             Kind::SnapDir => (true, false),
             Kind::WalDir => (false, true),
@@ -166,18 +180,23 @@ impl Source {
         let mut dir = DataDir::new(&found.path, None);
         dir.wal = found.wal.clone().unwrap_or(dir.wal);
         dir.snap = found.snap.clone().unwrap_or(dir.snap);
-        self.read_directory(&request.fs, &dir, parts)
+        self.read_directory(&fs, &dir, parts)
     }
 
-    fn read_snapshot(&mut self, request: &Request, found: &Located) -> Result<(), Failure> {
-        let (fs, path) = (&request.fs, &found.path);
+    fn read_snapshot(
+        &mut self,
+        fs: &DynFs,
+        scratch: &Scratch,
+        found: &Located,
+    ) -> Result<(), Failure> {
+        let path = &found.path;
         let file: Arc<dyn File> = if found.kind == Kind::Database {
             fs.open(path, OpenOptions::read_only())?.into()
         } else {
-            let (copy, _) = request.scratch.file()?;
+            let (copy, _) = scratch.file()?;
             unpack(found, &mut |_| (), &mut |block, offset| {
                 copy.write_all_at(block, offset).map_err(|error| {
-                    let dir = request.scratch.dir().display();
+                    let dir = scratch.dir().display();
                     Failure::from(format!("failed to write a temporary copy in {dir}: {error}; set TMPDIR to another directory"))
                 })
             })?;
@@ -266,10 +285,10 @@ impl Source {
         };
         self.engine = Some(database.kind);
         let mut check = || {
-            let engine = database.inspect()?;
             if database.kind == EngineKind::Btree {
                 check_pages(database, &path)?;
             }
+            let engine = database.inspect()?;
             engine.map_or(Ok(()), |engine| {
                 self.check_database(engine, database.clone())
             })

@@ -4,12 +4,13 @@ use std::process::ExitCode;
 
 use clap::{ArgAction, Command, CommandFactory as _, Parser};
 use varve_archive::{Target, format_time, unix_ms};
+use varve_settings::sources::repeatable;
 use varve_settings::time::PointInTime;
 use varve_state::directory::advice::absolute;
 use varve_state::directory::shell;
 use varve_state::disaster::is_url;
 
-use crate::config::Config;
+use crate::config::{Config, Environment};
 
 /// Recover a cluster that has lost its quorum or all of its members
 ///
@@ -149,8 +150,15 @@ impl Args {
     /// The shell command that applies the plan `id`.
     pub(super) fn to_apply(&self, id: &str) -> String {
         let (program, flags) = match self.service {
-            Some(_) => ("sudo varve recover", &[][..]),
-            None => ("varve recover", &self.member_flags[..]),
+            Some(_) => ("sudo varve recover".to_owned(), &[][..]),
+            None => {
+                let settings = repeatable(&[], &Environment::of_process().variables).variables;
+                let assign = |(name, value): (String, String)| {
+                    format!("{name}={} ", shell::word(value.as_bytes()))
+                };
+                let prefix: Vec<_> = settings.into_iter().map(assign).collect();
+                (prefix.concat() + "varve recover", &self.member_flags[..])
+            }
         };
         let words = flags.iter().cloned().chain(self.words());
         let words = words.chain(["--apply".to_owned(), id.to_owned()]);
@@ -166,7 +174,7 @@ mod tests {
     #[test]
     fn the_members_flags_and_the_sources_can_be_mixed() {
         let line = "-name a a.db --auto-rejoin b.db --use=/c --data-dir --alone --to-time 2026-12-25T03:00:00Z --wal-dir=w -- --x";
-        let args = Args::read(&Vec::from_iter(line.split(' ').map(OsString::from))).unwrap();
+        let args = Args::read(&line.split(' ').map(OsString::from).collect::<Vec<_>>()).unwrap();
         assert_eq!(
             args.member_flags.join(" "),
             "-name a --auto-rejoin --data-dir --alone --wal-dir=w --x"

@@ -171,11 +171,11 @@ impl Peers {
             let is_ahead = old.end > (term, index) || old.end.0 == 0 && old.end.1 > index;
             if old.differs || ids.is_some_and(|(a, b)| a != b) {
                 return Verdict::Stop(format!(
-                    "{name} belongs to another history. Stop it and run this command there too, and then choose with --use SOURCE"
+                    "{name} belongs to another history. Stop it and run `varve recover` there too, and then choose with --use SOURCE"
                 ));
             } else if is_ahead {
                 return Verdict::Stop(format!(
-                    "{name} may have later writes. Stop it, and run this command there. To go without its data, pass --use SOURCE"
+                    "{name} may have later writes. Stop it, and run `varve recover` there. To go without its data, pass --use SOURCE"
                 ));
             }
         }

@@ -140,7 +140,7 @@ impl<'a> Report<'a> {
             self.config
                 .archive
                 .iter()
-                .map(|archive| format!("Supersede the history in {}.", archive.url)),
+                .map(|archive| format!("Supersede any history in {}.", archive.url)),
         );
         plan.extend(over_quota(self.config, chosen.bytes()));
 
@@ -177,7 +177,7 @@ impl<'a> Report<'a> {
         };
         first.extend(names(State::has_data).map(|names| format!("Stop {names}.")));
         first.extend(names(|state| matches!(state, State::NotExamined(_))).map(|names| {
-            format!("Make sure that these are stopped: {names}. Run this command on each that has data, and apply the plan with the highest term, then index.")
+            format!("Make sure that these are stopped: {names}. Run `varve recover` on each that has data, and apply the plan with the highest term, then index.")
         }));
         self.later_steps = vec![self.start()];
         if members.len() > 1 {

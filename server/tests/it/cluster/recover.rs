@@ -89,16 +89,20 @@ fn apply(plan: &str, code: i32) -> String {
     finish(shell.env("VARVE", binary().path).current_dir("/"), code)
 }
 
-/// Starts the recovered member and then the others, with unchanged flags.
-fn start_from(group: &mut Group, first: usize) {
-    let members = all(group);
-    group.start(first, &members, "new");
+fn start_recovered(group: &mut Group, seat: usize) {
+    group.start(seat, &all(group), "new");
     wait_for("the recovered member to listen", || {
-        let address = (group.seats[first].address, crate::harness::PEER_PORT);
+        let address = (group.seats[seat].address, crate::harness::PEER_PORT);
         varve_testkit::HttpRequest::get("/members")
             .send(address)
             .ok()
     });
+}
+
+/// Starts the recovered member and then the others, with unchanged flags.
+fn start_from(group: &mut Group, first: usize) {
+    let members = all(group);
+    start_recovered(group, first);
     for &seat in members.iter().filter(|seat| **seat != first) {
         group.start(seat, &members, "new");
     }
@@ -185,8 +189,7 @@ fn the_peers_decide_whether_and_where_to_recover() {
 
     group.seats[1].stop();
     apply(&plan(&group, 1, &[], 0), 0);
-    group.start(1, &[0, 1, 2], "new");
-    wait_for("the recovered member", || group.seats[1].metrics());
+    start_recovered(&mut group, 1);
     assert!(apply(&stale, 1).contains("already been recovered"));
     assert!(plan(&group, 2, &[], 0).contains("needs no change"));
     let join = plan(&group, 0, &[], 0);
@@ -254,6 +257,10 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
     refuses(&group, 0, &[], "may only be unmounted");
     std::fs::rename(&hidden, snap(&group)).unwrap();
 
+    let part = snap(&group);
+    assert!(
+        plan(&group, 0, &["--use", text(&part)], 0).contains(&format!("Use {}", part.display()))
+    );
     assert!(flip(&wal) > 0);
     assert!(recover(&mut group, &[]).contains("WAL: corrupt"));
     assert_eq!(value(&group, 0, "account"), VALUE);
