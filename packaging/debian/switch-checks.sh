@@ -1,11 +1,48 @@
 # shellcheck shell=bash disable=SC2154 # varve-switch shares its variables.
 # Part of varve-switch: rejects the hosts that it cannot switch safely. Nothing here changes the host.
 
+# Prints the paths that the switch uses, as they are written and after resolving their links.
+involved_paths() {
+    { configured_paths; printf '%s\n' "$old_home" "$(setting data-dir)"/member/{snap,wal}; } | sed -E "p; $rename_home" |
+        xargs -d '\n' sh -c 'realpath -ms -- "$@"; realpath -m -- "$@"' sh
+}
+
+# A volume that is not mounted yet would hide the data at the service's start, or at the next boot. Only the operator
+# knows whether it is the member's or a retired one, so the switch mounts nothing.
+check_volumes() {
+    local involved unit state mount
+    systemctl daemon-reload
+    involved=$(involved_paths)
+    while read -r unit state _; do
+        mount=$(systemd-escape --unescape --path -- "${unit%.mount}")
+        [[ $'\n'${involved//$'\n'/$'/\n'}/ = *$'\n'"$mount"/* || $mount = "$(realpath -m "$old_home")"/* ||
+            $mount = "$(realpath -m "$new_home")"/* ]] || continue
+        [[ $state = masked* ]] || systemctl --quiet is-active -- "$unit" ||
+            fail "$mount is not mounted. If the member still uses that volume there, mount it. Otherwise, remove it from" \
+                "/etc/fstab, or remove or mask the unit $unit"
+    done < <(systemctl list-unit-files --no-legend --full --type mount)
+}
+
+# A purge deletes the member's settings, and the next installation writes the template. That would select other data,
+# or turn TLS off.
+check_settings_exist() {
+    local conffiles
+    [ "$settings" = /etc/default/varve ] || return 0
+    conffiles=$(dpkg-query --show --showformat '${Conffiles}' varve)
+    [[ $conffiles != *" $settings $(md5sum < "$settings" | cut -d ' ' -f 1)"* ]] ||
+        fail "$settings is the package's template, as after a purge. Put the member's settings there first. Those from" \
+            "before the last switch are in /etc/default/etcd, and need /var/lib/varve in place of /var/lib/etcd"
+}
+
 check_units() {
     local file lines
     for file in "$units"/{etcd,varve}.service; do
         [ ! -s "$file" ] || grep -q '^# Installed by varve-switch' "$file" ||
             fail "$file replaces the package's unit. Move its settings to $settings and remove it"
+    done
+    for file in {/etc,/run}/systemd/system.control/etcd.service.d/*.conf; do
+        [ "$to" = etcd ] ||
+            fail "$file, from systemctl set-property, cannot follow the member. Move it to $units/etcd.service.d"
     done
     for file in {/etc,/run,/usr/lib}/systemd/system/{etcd,varve}.service.d/*.conf; do
         lines=$(without_comments "$file")
@@ -51,13 +88,14 @@ check_other_members() {
     members=$(find -L "${roots[@]}" -ignore_readdir_race \( -type d -path '*/member/snap' -prune -o -type f -name '*.wal' \) \
         \( -path "$old_home/*" -o -user "$from" -o -group "$from" \) -print) ||
         fail "failed to search ${roots[*]} for other members. Fix the error above"
-    # The package's first start leaves `default` behind if the operator then chooses another directory, and the guide's
-    # restore leaves `member.~N~`.
+    # The package's first start leaves `default` behind if the operator then chooses another directory, and a recovery
+    # leaves `before-recovery-N`.
     while IFS= read -r found; do
         [[ -z $found || $found -ef $data || $found -ef $wal || $found -ef $old_home/default || $found -ef $new_home/default ]] ||
             fail "$found is not this member's data or WAL directory, but would move or change its owner with it." \
                 "Move it elsewhere, and change any service that uses it"
-    done < <(printf '%s\n' "$members" | sed -E 's#/[^/]*\.wal$##; s#/member(\.~[0-9]+~)?/(snap|wal)$##' | sort -u)
+    done < <(printf '%s\n' "$members" |
+        sed -E 's#/[^/]*\.wal$##; s#/before-recovery-[0-9]+(/wal)?$##; s#/member/(snap|wal)$##' | sort -u)
 }
 
 # etcd ignores a variable that it does not know. Without --certs-dir, it would then serve plaintext.
@@ -113,6 +151,8 @@ check_moves() {
     for entry in "${entries[@]/#/$old_home/}"; do
         is_present "$entry" || continue
         target=$new_home/${entry##*/}
+        [[ ! $entry -ef $target || -L $entry ]] ||
+            fail "$entry and $target are the same directory. Unmount the volume at $old_home, also in /etc/fstab"
         [[ $data/ = "$old_home"/* || $(mount_of "$old_home") = "$(mount_of "$new_home")" ]] ||
             fail "$entry is on another volume than $new_home, and is not the member's data directory, $data. Move it" \
                 "out of $old_home, and change any setting that names it"

@@ -45,7 +45,7 @@ has_database_open() {
 
 # Sets `paths`, the member's directories `data` and `wal`, and `identity` to the inodes of its state, which a rename preserves.
 locate_member() {
-    local pid open state segments
+    local pid pids open state segments
     [ -f "$settings" ] || fail "$settings does not exist"
     mapfile -t paths < <(configured_paths)
     data=$(setting data-dir)
@@ -63,7 +63,8 @@ locate_member() {
         identity+=" $(stat -L -c %d:%i "$state/snap" "$wal")"
     fi
     # The running member confirms that the settings were read correctly, and have not changed since its start.
-    for pid in $(systemctl show -P MainPID etcd varve); do
+    pids=$(systemctl show -P MainPID etcd varve)
+    for pid in $pids; do
         open=$(find "/proc/$pid/fd" -lname '*/member/snap/*' -printf %l -quit 2> /dev/null) || true
         [ -z "$open" ] || has_database_open "$pid" ||
             fail "$settings selects $data, but the running member uses another database, opened in" \
