@@ -18,14 +18,6 @@ def block(page: str, heading: str, index: int = 0) -> str:
     return text
 
 
-def restore_steps() -> list[str]:
-    return [block("backup.md", "Restore the packaged service", step) for step in range(3)]
-
-
-def restore_runbook() -> str:
-    return "".join(restore_steps())
-
-
 def main() -> None:
     unused = [
         f"{page.name}: no test runs this block:\n{text}"

@@ -29,6 +29,7 @@ exec env -i container=other /lib/systemd/systemd --unit=multi-user.target
 """
 # `run` has already done the guide's build steps.
 BUILT = "cargo() { :; }; packaging/release() { :; }\n"
+RECOVERY = ("recovery.md", "With the packaged service")
 
 
 class Host(Shell):
@@ -95,6 +96,20 @@ class Host(Shell):
     def follow(self, page: str, heading: str, index: int = 0) -> str:
         """Runs one of the guide's blocks."""
         return self.run(BUILT + block(page, heading, index))
+
+    def plan_recovery(self, arguments: str = "") -> str:
+        """Stops the service, and returns the command that applies the plan."""
+        plan = self.run(f"{block(*RECOVERY).rstrip()} {arguments}")
+        return plan.rsplit("Next command: ", 1)[1]
+
+    def start_recovered(self) -> None:
+        self.follow(*RECOVERY, 1)
+
+    def recover(self, arguments: str = "") -> None:
+        """Follows the guide on a single member."""
+        self.run(self.plan_recovery(arguments))
+        self.start_recovered()
+        self.wait("systemctl is-active varve")
 
     def install(self) -> str:
         """Installs or upgrades the Debian package."""

@@ -42,7 +42,8 @@ class Cluster(unittest.TestCase):
         url = host.wait("journalctl -u console | grep -m1 -o 'http://[^ ]*'")
         self.assertIn("10.0.0.3", host.run(f"curl -fsSL --cookie '' '{url}'"))
 
-    def test_the_production_settings_serve_an_api_server(self) -> None:
+    def start_production(self) -> None:
+        """Starts the members with the checklist's settings, and an API server that has the ConfigMap `colors`."""
         for name, host in self.hosts.items():
             settings = block("production.md", "A configuration file").replace("name: a", f"name: {name}")
             settings = settings.replace("host: 10.0.0.1", f"host: {ADDRESSES[name]}")
@@ -52,7 +53,7 @@ class Cluster(unittest.TestCase):
             host.run("install -d -o varve /srv/archive; systemctl enable --now --no-block varve")
         for host in self.hosts.values():
             host.wait("systemctl is-active varve")
-        first, last = self.hosts["a"], self.hosts["c"]
+        first = self.hosts["a"]
         first.run(f"""
             {CTL} user add root --no-password; {CTL} auth enable
             openssl genrsa -out accounts.key 2048; echo secret,admin,admin,system:masters > tokens.csv
@@ -65,6 +66,10 @@ class Cluster(unittest.TestCase):
         )
         first.run(f"{KUBECTL} create configmap colors --from-literal sky=blue")
 
+    def test_the_production_settings_serve_an_api_server(self) -> None:
+        self.start_production()
+        first, last = self.hosts["a"], self.hosts["c"]
+
         # The backup comes from a peer, and the member rejoins by itself.
         last.run("systemctl stop varve; rm -r /var/lib/varve/default; systemctl start varve-backup")
         self.assertIn("blue", first.run(f"{KUBECTL} get configmap colors -o yaml"))
@@ -73,3 +78,26 @@ class Cluster(unittest.TestCase):
         dump = "/usr/lib/varve/etcd-dump-db get --decode /var/lib/varve-backup/*.db /registry/configmaps/default/colors"
         self.assertIn("sky: blue", last.run(dump))
         self.assertEqual([host.show("varve", "NRestarts") for host in self.hosts.values()], ["0"] * 3)
+
+    def test_an_api_server_outlives_quorum_loss_and_total_loss(self) -> None:
+        self.start_production()
+        first = self.hosts["a"]
+        first.run("systemctl start varve-backup; mv /var/lib/varve-backup/*.db backup.db")
+        cached = f"{KUBECTL} get --raw '/api/v1/namespaces/default/configmaps?resourceVersion=0'"
+        names = f"""{cached} | grep -o '"name":"[a-z]*"' | cut -d '"' -f 4 | sort | xargs"""
+
+        def create(name: str) -> None:
+            # A request that times out may have succeeded.
+            first.wait(f"{KUBECTL} create configmap {name} || {KUBECTL} get configmap {name}")
+
+        first.run("systemctl stop varve")
+        for lost, arguments, added in [("bc", "", "one"), ("abc", "--use backup.db", "two")]:
+            # The API server caches this object, which the recovered cluster lacks.
+            create("lost")
+            for name in lost:
+                self.hosts[name].run("systemctl stop varve; rm -r /var/lib/varve/default")
+            first.run(first.plan_recovery(arguments))
+            for host in self.hosts.values():
+                host.start_recovered()
+            create(added)
+            first.wait(f'[ "$({names})" = "colors {added}" ]')

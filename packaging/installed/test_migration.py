@@ -3,7 +3,6 @@
 import json
 import unittest
 
-from guide import restore_runbook, restore_steps
 from host import Host
 
 SWITCH = "/usr/lib/varve/varve-switch"
@@ -76,7 +75,7 @@ class Migration(unittest.TestCase):
             host.wait("systemctl is-active BindsTo")
             self.assertIn("etcd.service", host.show("linked", "Wants"))
         before = host.show("Requires BindsTo", "MainPID")
-        host.run(f"varvectl snapshot save backup.db\n{restore_runbook()}")
+        host.recover()
         self.assertEqual(host.show("Requires BindsTo", "MainPID"), before)
         for kind in ("Wants", "Requires"):
             host.run(f"systemctl stop varve; systemctl restart {kind}")
@@ -113,9 +112,9 @@ class Migration(unittest.TestCase):
             echo Nice=3 >> /etc/systemd/system/varve.service.d/for-etcd.conf
             systemctl daemon-reload; systemctl enable --now varve""")
         self.assertIn(f"{SWITCH} from-etcd", host.install())
-        host.run("varvectl snapshot save backup.db; chmod 750 /var/lib/etcd/default")
-        host.run(restore_steps()[0].replace("/var/lib/varve", "/var/lib/etcd"))
-        owners = host.run("cd /var/lib/etcd/default; stat -c %U:%a . restored-*/member; rm -r restored-*")
+        host.run("chmod 750 /var/lib/etcd/default")
+        host.recover()
+        owners = host.run("cd /var/lib/etcd/default; stat -c %U:%a . member/snap")
         self.assertEqual(owners.split(), ["etcd:750", "etcd:700"])
         # The member cannot start in its new directory, so the switch is undone.
         host.drop_in("varve", "read-only", "[Service]\nReadOnlyPaths=-/var/lib/varve/default")
@@ -179,6 +178,9 @@ class Migration(unittest.TestCase):
         host.fails("systemctl start varve", "failed")
         self.assertEqual(host.show("varve", "ActiveState"), "failed", "Varve must not wait for etcd's port")
         host.fails(f"{SWITCH} to-etcd", "has not replaced")
+        # etcd exits if its periodic purge runs while one of these cases hides its directory.
+        host.append("/etc/default/etcd", "ETCD_MAX_SNAPSHOTS=0", "ETCD_MAX_WALS=0")
+        host.run("systemctl restart etcd")
         before = host.show("etcd", "MainPID")
         drop_ins, reset = "/etc/systemd/system/etcd.service.d", ": > /etc/default/etcd"
         fstab, no_fstab = "mkdir -p /blank; echo > /etc/fstab", ": > /etc/fstab"
@@ -191,22 +193,22 @@ class Migration(unittest.TestCase):
                 "/var/lib/varve/default is a mount point",
                 "umount /var/lib/varve/default; rmdir /var/lib/varve/default",
             ),
-            (f"{fstab} /blank /var/lib/varve none bind", "different volumes", f"umount /var/lib/varve; {no_fstab}"),
+            (f"{fstab} /blank /var/lib/varve none bind", "/var/lib/varve is not mounted", no_fstab),
+            (f"{fstab} /blank /var/lib/varve/default none bind,noauto", "varve/default is not mounted", no_fstab),
+            # A retired volume must not hide the live data.
             (
-                f"{fstab} /blank /var/lib/varve/default none bind,noauto",
-                "/var/lib/varve/default is a mount point",
-                f"umount /var/lib/varve/default; rmdir /var/lib/varve/default; {no_fstab}",
+                f"cp -a /var/lib/etcd /stale; {fstab} /stale /var/lib/etcd none bind,noauto",
+                "/var/lib/etcd is not mounted",
+                f"if mountpoint /var/lib/etcd; then false; fi; {no_fstab}",
             ),
-            (
-                f"cp -a /var/lib/etcd /stale; {fstab} /stale /var/lib/etcd none bind",
-                "uses another database",
-                f"umount /var/lib/etcd; {no_fstab}",
-            ),
+            ("mount --bind /stale /var/lib/etcd", "uses another database", "umount /var/lib/etcd"),
+            ("mount --bind /var/lib/{etcd,varve}", "are the same directory", "umount /var/lib/varve"),
             (
                 f"{fstab} /blank /my-disk nosuchfs; ln -s /my-disk /w; echo ETCD_WAL_DIR=/w/wal > /etc/default/etcd",
-                "failed to mount /my-disk",
+                "/my-disk is not mounted",
                 f"{reset}; {no_fstab}",
             ),
+            ("systemctl set-property etcd TasksMax=777", "set-property", "rm -r /etc/systemd/system.control"),
             ("mount -t tmpfs empty /var/lib/etcd", "found no data", "umount /var/lib/etcd"),
             (f"mkdir {drop_ins}; echo ExecStart= > {drop_ins}/a.conf", "a.conf", f"rm -r {drop_ins}"),
             ("ln -s /var/lib/etcd /srv; echo ETCD_DATA_DIR=/srv/etcd/default > /etc/default/etcd", "leads into", reset),
@@ -244,7 +246,7 @@ class Migration(unittest.TestCase):
             host.run(setup)
             host.fails(f"{SWITCH} from-etcd", cause)
             host.run(undo)
-        self.assertEqual(host.show("etcd", "MainPID"), before)
+            self.assertEqual(host.show("etcd", "MainPID"), before, setup)
         self.migrate()
         for line, flag in [("ETCD_CERTS_DIR=/etc/tls", "--certs-dir"), ('DAEMON_ARGS="--console"', "--console")]:
             host.append("/etc/default/varve", line)
@@ -253,6 +255,9 @@ class Migration(unittest.TestCase):
         host.run("systemctl stop varve; varve convert --to lsm /var/lib/varve/default; systemctl start varve")
         host.fails(f"{SWITCH} to-etcd", "varve convert --to btree /var/lib/varve/default")
         self.assert_served_by("varve")
+        host.run("dpkg --purge varve")
+        host.install()
+        host.fails(f"{SWITCH} to-etcd", "is the package's template")
 
     def test_data_elsewhere_stays_there_and_a_failed_start_is_undone(self) -> None:
         host = self.host
@@ -268,7 +273,7 @@ class Migration(unittest.TestCase):
         self.migrate()
         host.drop_in("varve", "override", "[Unit]\nRequiresMountsFor=/data")
         host.run("varvectl snapshot save backup.db; varvectl put key later")
-        host.run(restore_runbook().replace("/var/lib/varve/default", "/data/var/lib/etcd"))
+        host.recover("--use backup.db")
         self.assert_served_by("varve")
         # The undo leaves alone what the switch has not moved.
         host.run("mount -t tmpfs volume /var/lib/etcd; mkdir /var/lib/etcd/lost+found")

@@ -1,15 +1,13 @@
 """One member under the packaged units."""
 
 import json
-import time
 import unittest
 
-from guide import block, restore_runbook, restore_steps
+from guide import block
 from host import Host
 
 DATA = "/var/lib/varve/default"
 SETTINGS = "/etc/default/varve"
-RESTORED = "The member serves the restored data"
 
 
 class Service(unittest.TestCase):
@@ -27,18 +25,9 @@ class Service(unittest.TestCase):
             host.follow("backup.md", "Schedule snapshots")
             self.assertEqual(host.show("varve-backup.timer", "ActiveState"), "active")
             host.run("varvectl put key later; mv /var/lib/varve-backup/*.db backup.db")
-            restore = restore_runbook()
-            host.fails("set +e\n" + restore.replace("backup.db", "missing.db"), "missing.db")
-            self.assertEqual(host.get("key"), "later")
-            self.assertIn(RESTORED, host.run(restore.replace("--backend btree", f"--backend {engine}")))
+            host.recover("--use backup.db")
             self.assertEqual(host.get("key"), engine)
-
-            # The member has the right paths open, but they lead to other files.
-            host.run(f"varvectl put key hidden; systemctl stop varve; cp -a {DATA} /srv/{engine}")
-            host.drop_in("varve", "bind", f"[Service]\nBindPaths=/srv/{engine}:{DATA}")
-            host.fails(restore.replace("--backend btree", f"--backend {engine}"), "Restored with")
-            self.assertEqual(host.get("key"), "hidden")
-            host.run("rm /etc/systemd/system/varve.service.d/bind.conf; systemctl daemon-reload")
+            host.run(f"ls {DATA}/member/snap/{'db' if engine == 'btree' else 'lsm'}")
         host.reboot()
         host.wait("systemctl is-active varve")
         self.assertEqual(host.get("key"), "lsm")
@@ -61,90 +50,50 @@ class Service(unittest.TestCase):
         self.host.follow("installing.md", "Other Linux distributions")
         self.serve_back_up_and_restore()
 
-    def test_restores_raise_the_revision_and_outlast_the_settings(self) -> None:
+    def test_recoveries_raise_the_revision_and_change_no_setting(self) -> None:
         host = self.host
         host.install()
-        host.append(SETTINGS, "DAEMON_ARGS=--initial-cluster-token=first")
-        host.run("systemctl start varve; varvectl put key a; varvectl snapshot save a.db; varvectl put key lost")
+        host.append(SETTINGS, 'DAEMON_ARGS="--initial-cluster-token=first --wal-dir /srv/log/wal"')
+        host.run(f"install -d -o varve /srv/log; systemctl start varve; cp {SETTINGS} settings")
+        host.run("varvectl put key a; varvectl snapshot save a.db; varvectl put key lost")
         revisions = [3]
 
-        def restore(script: str) -> None:
-            # The margin above the member's revision equals one second.
-            time.sleep(max(0, revisions[-1] / 1e6 + 1 - time.time()))
-            self.assertIn(RESTORED, host.run(script))
+        def recover(arguments: str) -> None:
+            host.recover(arguments)
             self.assertEqual(host.get("key"), "a")
-            host.run("varvectl snapshot save b.db")
             revision = json.loads(host.run("varvectl put other 1 -w json"))["header"]["revision"]
             self.assertGreater(revision, revisions[-1] + 1)
-            # The next restore relies on this, and so do clients that parse JSON numbers as doubles.
-            self.assertLess(revision, time.time() * 1e6)
+            # Some clients parse JSON numbers as doubles.
+            self.assertLess(revision, 2**53)
             revisions.append(revision)
+            self.assertEqual(host.run(f"find {DATA}/ /srv/log ! -user varve"), "")
 
-        # The second backup has the first restore's revision, but no later write.
-        for backup in ("a.db", "b.db", "a.db"):
-            restore(restore_runbook().replace("backup.db", backup))
-        host.run("varvectl put key current; dpkg --purge varve")
-        host.install()
-        host.run(f"systemctl start varve; ls -d {DATA}/member.~{{1,2,3}}~/snap")
-        self.assertEqual(host.get("key"), "current")
-
-        # A recreated member does not know which revisions clients have seen, and neither does a corrupt one.
-        host.run("cp a.db backup.db")
-        for loss in (f"rm -r {DATA}/member; systemctl start varve", f"truncate -s 8192 {DATA}/member/snap/db"):
-            host.run(f"systemctl stop varve; {loss}")
-            restore(restore_runbook())
-
-        # The service's start would mount this volume over the restored files. The variable would conflict with the flag.
-        host.run(f"systemctl stop varve; mv /var/lib/varve /volume; mkdir /var/lib/varve; : > {SETTINGS}")
-        host.append("/etc/fstab", "/volume /var/lib/varve none bind")
-        host.drop_in("varve", "token", "[Service]\nExecStart=\nExecStart=/usr/bin/varve --initial-cluster-token first")
-        restore(restore_runbook())
-        host.run(f"mountpoint /var/lib/varve; test ! -s {SETTINGS}; rm /etc/systemd/system/varve.service.d/token.conf")
+        host.fails("varve recover", "add --service")
+        host.fails("varve recover --service --use a.db", "this member is running")
+        recover("--use a.db")
+        # A recreated member does not know which revisions clients have seen, and neither does a lost one.
+        host.run(f"systemctl stop varve; rm -r {DATA} /srv/log/wal; systemctl start varve")
+        recover("--use a.db")
+        host.run("systemctl stop varve; rm -r /var/lib/varve /srv/log/wal")
+        host.fails("varve recover --service missing.db", "missing.db")
+        recover("a.db")
+        host.run(f"cmp settings {SETTINGS}")
 
         # A link leads to an unmounted volume, and a link on that volume to another one.
         host.run(f"systemctl stop varve; mv {DATA} /second; mkdir /first; ln -s /mnt/b /first/link")
-        host.run(f"ln -s /mnt/a/link {DATA}; install -d -o varve /mnt/a/link /mnt/b /third")
-        host.append("/etc/fstab", "/first /mnt/a none bind", "/second /mnt/b none bind,noauto", "/third /wal none bind")
-        with_wal = restore_runbook().replace("\nwal=\n", "\nwal=/wal/new\n")
-        restore(f"echo ETCD_WAL_DIR=/wal/new > {SETTINGS}\n{with_wal}")
-        host.run(f"""
-            systemctl stop varve; umount /mnt/a /mnt/b /wal; sed -i '/^.\\(first\\|second\\|third\\) /d' /etc/fstab
-            rm {DATA}; mv /second {DATA}; mv /third/new {DATA}/member/wal; : > {SETTINGS}""")
+        host.run(f"ln -s /mnt/a/link {DATA}; install -d -o varve /mnt/a/link /mnt/b")
+        host.append("/etc/fstab", "/first /mnt/a none bind", "/second /mnt/b none bind,noauto")
+        for volume in ("/mnt/a", "/mnt/b"):
+            host.fails("varve recover --service a.db", f"{volume} is not mounted")
+            host.run(f"systemctl start $(systemd-escape --path --suffix mount {volume})")
+        # The flags can also be in the unit, and the WAL on a volume inside the member's directory.
+        host.run(f": > {SETTINGS}; mkdir -p {DATA}/member/wal; mount --bind /srv/log/wal {DATA}/member/wal")
+        host.drop_in("varve", "flags", "[Service]\nExecStart=\nExecStart=/usr/bin/varve --initial-cluster-token b")
+        recover("")
+        host.run("ls /srv/log/wal/*.wal /srv/log/wal/before-recovery-2/*.wal /second/before-recovery-2/snap/db")
 
-        # A restart while the settings change must not archive the abandoned history to the new URL.
-        # A unit from `systemctl edit --full` cannot be masked.
-        host.run("cp /lib/systemd/system/varve.service /etc/systemd/system; systemctl daemon-reload")
-        prepare, stop, swap = restore_steps()
-        restore(f"""{prepare}{stop}
-            install -d -o varve /srv/new; printf '%s\\n' ETCD_ARCHIVE=file:///srv/new ETCD_ARCHIVE_LAG=1s >> {SETTINGS}
-            if pgrep -x varve || systemctl restart varve; then exit 1; fi
-            {swap}""")
-        host.wait(f"varveutl archive verify --from file:///srv/new --to-revision {revisions[-1]}")
-
-        host.run("varvectl put key new")
-        member = f"{DATA}/member"
-        for fault, cause, undo in [
-            ('sudo() { "$@" && [ "$3" != status ]; }', "Not restored", ":"),
-            ('sudo() { [ "$2" != daemon-reload ] && "$@"; }', "Not restored", ":"),
-            (
-                'sudo() { [[ $2 != daemon-reload || -z $hold ]] && "$@"; }',
-                "Restored with",
-                "rm /etc/systemd/system/*/restore.conf",
-            ),
-            (f"mount --bind {member}/wal{{,}}", "contains a mount point", f"umount {member}/wal"),
-            (f"mount --bind {member}{{,}}", "a link or a mount point", f"umount {member}"),
-            (f"mv {member}{{,2}}; ln -s member2 {member}", "a link or a mount point", f"rm {member}; mv {member}{{2,}}"),
-        ]:
-            host.fails(f"set +e; {fault}\n{restore_runbook()}", cause)
-            self.assertEqual(host.get("key"), "new")
-            host.run(undo)
-
-        # An automatic restore puts the member ahead of the clock. First only the member is ahead, then only the snapshot.
-        late = f'sed -i /ETCD_ARCHIVE/d {SETTINGS}; date() {{ command date -d yesterday "$@"; }}\n'
-        for setup in (":", f"varvectl snapshot save backup.db; systemctl stop varve; rm -r {member}"):
-            before = json.loads(host.run("varvectl put key a -w json"))["header"]["revision"]
-            self.assertIn(RESTORED, host.run(f"{setup}; {late}{restore_runbook()}"))
-            self.assertEqual(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], before + 10**6)
+        host.drop_in("varve", "bind", f"[Service]\nBindPaths=/srv:{DATA}")
+        host.fails("varve recover --service", "BindPaths=")
 
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host
@@ -260,7 +209,7 @@ class Service(unittest.TestCase):
         host.wait("varveutl archive verify --from file:///srv/archive --to-revision 2")
         host.run("systemctl stop varve; cd /var/lib/varve; ln -s /srv/base.db BASE; ln -s default DIR")
         for command in [
-            block("trouble.md", "Recover a damaged member's WAL"),
+            "varveutl restore --snapshot BASE --ignore-database --include-uncommitted --data-dir NEW DIR",
             "varve convert --to lsm default",
             "varveutl defrag --data-dir default",
             "varve convert --to btree default",
