@@ -145,6 +145,18 @@ impl Api {
         Ok(versions["etcdcluster"].take())
     }
 
+    /// A gauge without labels, whose value is an integer below 2^53.
+    pub(crate) fn gauge(&self, name: &str, timeout: Duration) -> Result<u64> {
+        let request = HttpRequest::get("/metrics").timeout(timeout);
+        let metrics = request.send(self.address)?.text();
+        let value = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(' '));
+        // Large values can have an exponent.
+        let value: f64 = value.context("the metric is missing")?.parse()?;
+        Ok(value.to_string().parse()?)
+    }
+
     pub(crate) fn read_all(&self, timeout: Duration) -> Result<Vec<KeyValue>> {
         let mut request = all_keys();
         request["serializable"] = self.reads_locally.into();

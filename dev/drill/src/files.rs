@@ -32,6 +32,10 @@ pub(crate) fn read(path: &Path) -> Vec<u8> {
         }
         let mut bytes = vec![0; usize::try_from(end).map_err(io::Error::other)?];
         file.read_exact_at(&mut bytes, 0)?;
+        // Comparing whole pages is much faster in a debug build.
+        while bytes.ends_with(&[0; 4096]) {
+            bytes.truncate(bytes.len() - 4096);
+        }
         bytes.truncate(
             bytes
                 .iter()

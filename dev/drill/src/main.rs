@@ -11,6 +11,7 @@ mod api;
 mod campaign;
 mod clients;
 mod compare;
+mod disaster;
 mod disk;
 mod exec;
 mod files;
@@ -70,6 +71,9 @@ struct Options {
     /// Of the seeds, run only those that have planned maintenance instead of faults
     #[arg(long, conflicts_with_all = ["replay", "soak", "requests"])]
     maintenance: bool,
+    /// Instead of operator actions, run three disasters per seed, and recover from each with `varve recover`
+    #[arg(long, conflicts_with_all = ["soak", "requests", "maintenance", "time_limit"])]
+    disasters: bool,
     /// Number of plans to run concurrently
     #[arg(long, value_name = "N", default_value = "4")]
     jobs: NonZero<usize>,
@@ -124,12 +128,15 @@ fn run(options: &Options) -> Result<ExitCode> {
     if let Some(dir) = &options.worker {
         return sandbox::work(dir).map(|()| ExitCode::SUCCESS);
     }
+    if options.disasters {
+        return run_disasters(options);
+    }
     // An earlier replay's directory may hold the plan.
     let labels = (1..usize::MAX).map(|number| format!("replay-{number}"));
     let saved = labels
         .filter(|label| !options.output.join(label).exists())
         .zip(&options.replay)
-        .map(|(label, path)| Ok((label, load(path)?)));
+        .map(|(label, path)| Ok((label, load(path, Plan::parse)?)));
     let count = options.seeds.unwrap_or(if options.time_limit.is_some() {
         usize::MAX
     } else {
@@ -168,11 +175,42 @@ fn run(options: &Options) -> Result<ExitCode> {
         began: Instant::now(),
     };
     sandbox::check_prerequisites()?;
-    let Totals {
+    conclude(campaign.run(plans))
+}
+
+fn run_disasters(options: &Options) -> Result<ExitCode> {
+    let mut plans = Vec::new();
+    for (number, path) in (1..).zip(&options.replay) {
+        let plan = load(path, |bytes| Ok(serde_json::from_slice(bytes)?))?;
+        plans.push((format!("disasters-replay-{number}"), plan));
+    }
+    let seeds = options.seed.into_iter().flat_map(|first| first..=u64::MAX);
+    let seeds = seeds.take(options.seeds.unwrap_or(1));
+    plans.extend(seeds.map(|seed| (format!("disasters-{seed}"), disaster::Plan::draw(seed))));
+    if options.print {
+        for (_, plan) in &plans {
+            println!("{}", serde_json::to_string(plan)?);
+        }
+        return Ok(ExitCode::SUCCESS);
+    }
+    let (server, output) = (find_server(options)?, std::path::absolute(&options.output)?);
+    sandbox::check_prerequisites()?;
+    conclude(disaster::run_all(
+        &plans,
+        &server,
+        &output,
+        options.jobs.get(),
+        options.keep_logs,
+    ))
+}
+
+fn conclude(
+    Totals {
         passed,
         failed,
         errors,
-    } = campaign.run(plans);
+    }: Totals,
+) -> Result<ExitCode> {
     println!("{passed} passed, {failed} failed, {errors} could not be run");
     ensure!(
         errors == 0 && passed + failed > 0,
@@ -181,9 +219,14 @@ fn run(options: &Options) -> Result<ExitCode> {
     Ok(ExitCode::from(u8::from(failed > 0)))
 }
 
-fn load(path: &Path) -> Result<Plan> {
-    let read = || Plan::parse(&fs::read(path)?);
+fn load<T>(path: &Path, parse: impl Fn(&[u8]) -> Result<T>) -> Result<T> {
+    let read = || parse(&fs::read(path)?);
     read().with_context(|| format!("failed to read the plan {}", path.display()))
+}
+
+fn find_server(options: &Options) -> Result<Server> {
+    let own = std::env::current_exe()?.with_file_name("varve");
+    Server::find(options.server.as_ref().unwrap_or(&own))
 }
 
 fn find_programs(options: &Options, only_compares: bool) -> Result<Programs> {
@@ -202,13 +245,12 @@ fn find_programs(options: &Options, only_compares: bool) -> Result<Programs> {
         })?;
         Server::find(path).map(Some)
     };
-    let own = std::env::current_exe()?.with_file_name("varve");
     let mut programs = Programs {
-        server: Server::find(options.server.as_ref().unwrap_or(&own))?,
+        server: find_server(options)?,
         etcd: optional(&options.etcd, options.no_etcd, "etcd", "VARVE_ETCD37")?,
         previous: None,
         tools: BTreeMap::new(),
-        dump: own.with_file_name("etcd-dump-db"),
+        dump: std::env::current_exe()?.with_file_name("etcd-dump-db"),
     };
     if let Some(etcd) = &programs.etcd {
         ensure!(etcd.is_etcd, "--etcd {} is not etcd", etcd.path.display());

@@ -8,16 +8,24 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use varve_testkit::Process;
 
 use crate::finding::Outcome;
 use crate::plan::Plan;
-use crate::programs::{Programs, run};
-use crate::{compare, exec};
+use crate::programs::{Programs, Server, run};
+use crate::{compare, disaster, exec};
 
 const JOB: &str = "job.json";
 const OUTCOME: &str = "outcome.json";
 const TIMEOUT: Duration = Duration::from_mins(10);
+
+#[derive(Serialize, Deserialize)]
+enum Job {
+    Plan(Box<(Plan, Programs)>),
+    Disasters(disaster::Plan, Server),
+}
 
 fn unshare() -> Command {
     let mut command = Command::new("unshare");
@@ -41,8 +49,21 @@ pub(crate) fn check_prerequisites() -> Result<()> {
 
 /// Writes the logs of the run to `dir`.
 pub(crate) fn run_plan(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
+    let job = Job::Plan(Box::new((plan.clone(), programs.clone())));
+    run_job(&job, TIMEOUT + plan.soak_time(), dir)
+}
+
+pub(crate) fn run_disasters(
+    plan: &disaster::Plan,
+    server: &Server,
+    dir: &Path,
+) -> Result<disaster::Outcome> {
+    run_job(&Job::Disasters(plan.clone(), server.clone()), TIMEOUT, dir)
+}
+
+fn run_job<T: DeserializeOwned>(job: &Job, timeout: Duration, dir: &Path) -> Result<T> {
     fs::create_dir_all(dir)?;
-    fs::write(dir.join(JOB), serde_json::to_vec(&(plan, programs))?)?;
+    fs::write(dir.join(JOB), serde_json::to_vec(job)?)?;
     let job = File::open(dir.join(JOB))?;
     job.lock()?;
     let mut command = unshare();
@@ -51,7 +72,7 @@ pub(crate) fn run_plan(plan: &Plan, programs: &Programs, dir: &Path) -> Result<O
         .arg("--worker")
         .arg(dir);
     let mut worker = Process::spawn(&mut command, dir.join("drill.log"))?;
-    let (deadline, mut shown) = (Instant::now() + TIMEOUT + plan.soak_time(), 0);
+    let (deadline, mut shown) = (Instant::now() + timeout, 0);
     let status = loop {
         let result = worker.wait(Duration::from_secs(1));
         let progress = fs::read_to_string(dir.join(exec::PROGRESS)).unwrap_or_default();
@@ -73,7 +94,7 @@ pub(crate) fn run_plan(plan: &Plan, programs: &Programs, dir: &Path) -> Result<O
     Ok(serde_json::from_slice(&fs::read(dir.join(OUTCOME))?)?)
 }
 
-/// The child's side of [`run_plan`].
+/// The child's side of [`run_job`].
 pub(crate) fn work(dir: &Path) -> Result<()> {
     ensure!(
         std::process::id() == 1,
@@ -89,10 +110,15 @@ pub(crate) fn work(dir: &Path) -> Result<()> {
             std::process::exit(2);
         }
     });
-    let (plan, programs): (Plan, _) = serde_json::from_slice(&fs::read(dir.join(JOB))?)?;
-    let outcome = match plan.settings.mixed {
-        Some(mixed) => compare::run(&plan, mixed, &programs, dir)?,
-        None => exec::run(&plan, &programs, dir)?,
+    let outcome = match serde_json::from_slice(&fs::read(dir.join(JOB))?)? {
+        Job::Plan(job) => {
+            let (plan, programs) = &*job;
+            serde_json::to_vec(&match plan.settings.mixed {
+                Some(mixed) => compare::run(plan, mixed, programs, dir)?,
+                None => exec::run(plan, programs, dir)?,
+            })?
+        }
+        Job::Disasters(plan, server) => serde_json::to_vec(&disaster::run(&plan, &server, dir)?)?,
     };
-    Ok(fs::write(dir.join(OUTCOME), serde_json::to_vec(&outcome)?)?)
+    Ok(fs::write(dir.join(OUTCOME), outcome)?)
 }

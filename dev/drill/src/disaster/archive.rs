@@ -1,0 +1,117 @@
+//! Damages and verifies the archive. Every function does nothing for a cluster without one.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use super::Check;
+use super::cluster::{Cluster, DEADLINE, MEMBERS};
+use super::ledger::Ledger;
+use super::operator::number_after;
+use super::plan::ArchiveFate;
+use crate::files;
+use crate::programs::run;
+
+pub(super) fn url(dir: &Path) -> String {
+    format!("file://{}", dir.display())
+}
+
+/// Where the files are while the archive is unreadable.
+fn unmounted(dir: &Path) -> PathBuf {
+    dir.with_extension("unmounted")
+}
+
+/// Waits until each of `members` has archived the whole ledger.
+pub(super) fn catch_up(cluster: &mut Cluster, members: &[usize], ledger: &Ledger) -> Result<()> {
+    if cluster.archive.is_none() {
+        return Ok(());
+    }
+    members.iter().try_for_each(|at| {
+        cluster.await_member(*at, "archive", |cluster| {
+            let revision = cluster
+                .api(*at)
+                .gauge("varve_archive_restorable_revision", DEADLINE)?;
+            ensure!(
+                revision >= ledger.last().revision,
+                "it is at revision {revision}"
+            );
+            Ok(())
+        })
+    })
+}
+
+/// `earlier` is a copy from before the entry `index`.
+pub(super) fn damage(
+    cluster: &Cluster,
+    fate: ArchiveFate,
+    earlier: &Path,
+    index: u64,
+    ledger: &Ledger,
+) -> Result<()> {
+    let Some(dir) = &cluster.archive else {
+        return Ok(());
+    };
+    match fate {
+        ArchiveFate::Complete => {}
+        ArchiveFate::Unreadable => fs::rename(dir, unmounted(dir))?,
+        ArchiveFate::Behind => {
+            files::delete(dir)?;
+            fs::rename(earlier, dir)?;
+        }
+        ArchiveFate::Emptied => {
+            files::delete(dir)?;
+            fs::create_dir(dir)?;
+        }
+        ArchiveFate::Gapped => {
+            let mut segments = files::list(dir);
+            segments
+                .retain(|path| has_entry(path, index, ledger.entries[0].revision).unwrap_or(false));
+            ensure!(!segments.is_empty(), "no segment has entry {index}");
+            segments.iter().try_for_each(fs::remove_file)?;
+        }
+    }
+    Ok(())
+}
+
+/// Whether a segment's name has `index`, in the cluster that began at `revision` (`docs/formats/archive.md`).
+fn has_entry(path: &Path, index: u64, revision: u64) -> Option<bool> {
+    let fields = path.file_name()?.to_str()?.strip_prefix("log-")?.split('-');
+    let mut fields = fields.map_while(|field| u64::from_str_radix(field, 16).ok());
+    let (first, last, reached) = (fields.next()?, fields.next()?, fields.next()?);
+    Some((first..=last).contains(&index) && (reached == 0 || reached >= revision))
+}
+
+pub(super) fn make_readable(cluster: &Cluster) -> Result<()> {
+    match &cluster.archive {
+        Some(dir) if unmounted(dir).exists() => Ok(fs::rename(unmounted(dir), dir)?),
+        _ => Ok(()),
+    }
+}
+
+/// The archive must lead to the recovered cluster's last write without `--timeline`.
+pub(super) fn verify(cluster: &mut Cluster, ledger: &Ledger) -> Result<()> {
+    catch_up(cluster, &MEMBERS, ledger)?;
+    let Some(dir) = &cluster.archive else {
+        return Ok(());
+    };
+    let mut command = Command::new(cluster.server.utl());
+    command.args([
+        "archive",
+        "verify",
+        "--from",
+        &url(dir),
+        "--archive-key-file",
+    ]);
+    let output = run(command
+        .arg(&cluster.archive_key)
+        .env("TMPDIR", &cluster.scratch));
+    let output = output.map_err(|error| Check::Archive.violated(error))?;
+    let restored = number_after(&output, "OK: restored revision ", 10).context(output)?;
+    let expected = ledger.last().revision;
+    Check::Archive.require(
+        restored == expected,
+        format!("it restores revision {restored}, not {expected}"),
+    )
+}

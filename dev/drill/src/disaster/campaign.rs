@@ -1,0 +1,73 @@
+//! Runs many plans concurrently, and reports each.
+
+use std::fs;
+use std::path::Path;
+use std::thread;
+use std::time::Instant;
+
+use anyhow::Result;
+use parking_lot::Mutex;
+
+use super::Plan;
+use crate::campaign::Totals;
+use crate::programs::Server;
+use crate::{files, sandbox};
+
+/// Each plan has a label that is usable as a directory name.
+pub(crate) fn run_all(
+    plans: &[(String, Plan)],
+    server: &Server,
+    output: &Path,
+    jobs: usize,
+    keep_logs: bool,
+) -> Totals {
+    let (plans, totals) = (Mutex::new(plans.iter()), Mutex::new(Totals::default()));
+    let next = || plans.lock().next();
+    thread::scope(|scope| {
+        for _ in 0..jobs {
+            scope.spawn(|| {
+                while let Some((label, plan)) = next() {
+                    match try_plan(label, plan, server, &output.join(label), keep_logs) {
+                        Ok(true) => totals.lock().passed += 1,
+                        Ok(false) => totals.lock().failed += 1,
+                        Err(error) => {
+                            println!("{label}: ERROR: {error:#}");
+                            totals.lock().errors += 1;
+                        }
+                    }
+                }
+            });
+        }
+    });
+    totals.into_inner()
+}
+
+/// Returns whether the plan passed.
+fn try_plan(
+    label: &str,
+    plan: &Plan,
+    server: &Server,
+    dir: &Path,
+    keep_logs: bool,
+) -> Result<bool> {
+    files::delete(dir)?;
+    fs::create_dir_all(dir)?;
+    fs::write(dir.join("plan.json"), serde_json::to_vec_pretty(plan)?)?;
+    let began = Instant::now();
+    let outcome = sandbox::run_disasters(plan, server, dir)?;
+    let seconds = began.elapsed().as_secs();
+    match &outcome {
+        Ok(it) => println!(
+            "{label}: passed in {seconds} s ({} applies killed, {} stops for --use, {} recoveries with losses, {} comparisons)",
+            it.kills, it.choices, it.lossy, it.comparisons
+        ),
+        Err(violation) => println!(
+            "{label}: FAILED {violation}\nThe plan and the logs are in {}",
+            dir.display()
+        ),
+    }
+    if outcome.is_ok() && !keep_logs {
+        files::delete(dir)?;
+    }
+    Ok(outcome.is_ok())
+}

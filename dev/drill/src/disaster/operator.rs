@@ -1,0 +1,294 @@
+//! Follows the runbook: prints plans, and runs the commands that they end with.
+
+use std::ffi::OsStr;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus};
+
+use anyhow::{Context, Result};
+use serde::{Deserialize, Serialize};
+use varve_testkit::{Process, Signal};
+
+use super::checks::Contents;
+use super::cluster::{Cluster, DEADLINE, NAMES};
+use super::ledger::Position;
+use super::plan::{Bug, Disaster, Fate, FileOperation};
+use super::stage::Sources;
+use super::{Check, archive};
+use crate::programs::run;
+
+/// How often a run has reached the cases that depend on more than its plan.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Tally {
+    /// Applies that were killed before their end.
+    pub(super) kills: u32,
+    /// Stops after which the operator passed `--use`.
+    pub(super) choices: u32,
+    /// Recoveries that lack acknowledged changes.
+    pub(super) lossy: u32,
+    /// Results of the older commands that those were compared with.
+    pub(super) comparisons: u32,
+}
+
+#[derive(Debug)]
+pub(super) struct Operator<'a> {
+    bug: Option<Bug>,
+    disaster: &'a Disaster,
+    pub(super) tally: &'a mut Tally,
+}
+
+/// What the commands have printed.
+#[derive(Debug)]
+pub(super) struct Recovery {
+    pub(super) member: usize,
+    pub(super) end: Position,
+    pub(super) old_revision: u64,
+    pub(super) revision: u64,
+    pub(super) cluster_id: u64,
+    /// The sources that the command let the operator leave out, as paths in [`Sources`].
+    pub(super) left_out: Vec<PathBuf>,
+}
+
+pub(super) fn number_after(text: &str, label: &str, radix: u32) -> Option<u64> {
+    let mut words = text
+        .split_once(label)?
+        .1
+        .split(|c: char| !c.is_digit(radix));
+    u64::from_str_radix(words.next()?, radix).ok()
+}
+
+fn next_command(output: &str) -> Option<Vec<String>> {
+    shlex::split(output.lines().next_back()?.strip_prefix("Next command: ")?)
+}
+
+/// The term and the index in a plan's `Use` line.
+fn planned_end(plan: &str) -> Option<Position> {
+    let line = plan.lines().find(|line| line.starts_with("  Use "))?;
+    number_after(line, "(term ", 10).zip(number_after(line, ", index ", 10))
+}
+
+/// The sources after `--use` in the first option that a stop offers. `given` are the others besides the archive.
+fn offered(output: &str, given: &[String]) -> Option<Vec<String>> {
+    let offer = output.lines().next_back()?.rsplit_once(" pass --use")?.1;
+    if offer == " SOURCE for each of the others" {
+        return Some(given.to_vec());
+    }
+    let words = shlex::split(&offer.split(", or else").next()?.replace("--use=", "--use "))?;
+    let names = words.iter().filter(|word| *word != "--use");
+    Some(
+        names
+            .map(|name| name.trim_start_matches('=').to_owned())
+            .collect(),
+    )
+}
+
+fn execute(cluster: &Cluster, command: &mut Command) -> Result<(ExitStatus, String)> {
+    command.env("TMPDIR", &cluster.scratch);
+    let mut process = Process::spawn(command, cluster.logs.join("recover.log"))?;
+    let status = process
+        .wait(DEADLINE)
+        .map_err(|error| Check::Procedure.violated(error))?;
+    println!("{command:?}: {status}\n{}", process.output());
+    Ok((status, process.output()))
+}
+
+fn print_plan(
+    cluster: &Cluster,
+    at: usize,
+    args: &[impl AsRef<OsStr>],
+) -> Result<(ExitStatus, String)> {
+    let mut command = Command::new(&cluster.server.path);
+    command
+        .args(["recover", "--config-file"])
+        .arg(&cluster.members[at].config);
+    execute(cluster, command.args(args))
+}
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+fn use_flags(names: &[String]) -> impl Iterator<Item = String> {
+    names.iter().map(|name| format!("--use={name}"))
+}
+
+impl<'a> Operator<'a> {
+    pub(super) fn new(bug: Option<Bug>, disaster: &'a Disaster, tally: &'a mut Tally) -> Self {
+        Self {
+            bug,
+            disaster,
+            tally,
+        }
+    }
+
+    /// Prints a plan on each member that has data, and applies the one with the highest term, then index.
+    pub(super) fn recover(&mut self, cluster: &Cluster, sources: &Sources) -> Result<Recovery> {
+        let before = Contents::of_all(cluster);
+        let (mut plans, mut left_out) = (Vec::new(), Vec::new());
+        for at in self.machines(cluster, sources)? {
+            if let Some(plan) = self.plan(cluster, sources, at, &mut left_out)? {
+                let end = planned_end(&plan).with_context(|| format!("no position in {plan}"))?;
+                plans.push((end, at, plan));
+            }
+        }
+        before.require_unchanged(cluster, None)?;
+        let none = || Check::Procedure.violated("no member finds usable data");
+        let (end, member, plan) = plans.into_iter().max().ok_or_else(none)?;
+        let output = self.apply(cluster, &plan, &self.disaster.kills)?;
+        before.require_unchanged(cluster, Some(member))?;
+        let number = |label, radix| {
+            number_after(&output, label, radix)
+                .ok_or_else(|| Check::Procedure.violated(format!("no result in {output}")))
+        };
+        Ok(Recovery {
+            member,
+            end,
+            old_revision: number("Recovered revision ", 10)?,
+            revision: number("continues at revision ", 10)?,
+            cluster_id: number(" as cluster ", 16)?,
+            left_out,
+        })
+    }
+
+    /// The members on which to print a plan.
+    fn machines(&self, cluster: &Cluster, sources: &Sources) -> Result<Vec<usize>> {
+        if self.bug == Some(Bug::RankByRevision) {
+            let mut ranks = Vec::new();
+            for (at, _, copy) in &sources.survivors {
+                let output = run(Command::new(cluster.server.utl())
+                    .args(["promote", "--dry-run"])
+                    .arg(copy))?;
+                ranks.push((
+                    number_after(&output, ", revision ", 10).context(output)?,
+                    *at,
+                ));
+            }
+            return Ok(Vec::from_iter(ranks.into_iter().max().map(|(_, at)| at)));
+        }
+        let mut members: Vec<_> = sources.survivors.iter().map(|(at, ..)| *at).collect();
+        if members.is_empty() || self.disaster.gathers {
+            members = self.disaster.members(|fate| fate != Fate::Returning);
+            members.truncate(1);
+        }
+        Ok(members)
+    }
+
+    /// Returns `None` if the member finds no usable data.
+    fn plan(
+        &mut self,
+        cluster: &Cluster,
+        sources: &Sources,
+        at: usize,
+        left_out: &mut Vec<PathBuf>,
+    ) -> Result<Option<String>> {
+        let own = text(&cluster.members[at].disk.data);
+        // Each source's name for the command, and its copy.
+        let mut visible: Vec<_> = sources
+            .snapshot
+            .iter()
+            .map(|path| (text(path), path))
+            .collect();
+        let (mine, others): (Vec<_>, Vec<_>) = sources.survivors.iter().partition(|it| it.0 == at);
+        visible.extend(
+            others
+                .iter()
+                .filter(|_| self.disaster.gathers)
+                .map(|it| (text(&it.2), &it.2)),
+        );
+        let mut args: Vec<_> = visible.iter().map(|(name, _)| name.clone()).collect();
+        visible.extend(mine.iter().map(|it| (own.clone(), &it.2)));
+        let given = [&args[..], std::slice::from_ref(&own)].concat();
+        visible.extend(
+            cluster
+                .archive
+                .as_deref()
+                .map(archive::url)
+                .zip(sources.archive.as_ref()),
+        );
+        args.extend(self.bug.map(|bug| match bug {
+            Bug::RankByRevision | Bug::SkipArchive => format!("--use={own}"),
+            Bug::OmitBump => "--bump-revision=1".to_owned(),
+        }));
+
+        let (mut status, mut output) = print_plan(cluster, at, &args)?;
+        // An unreadable archive can hide a second reason to stop.
+        for _ in 0..2 {
+            let Some(used) = offered(&output, &given).filter(|_| status.code() == Some(1)) else {
+                break;
+            };
+            self.tally.choices += 1;
+            left_out.extend(
+                visible
+                    .iter()
+                    .filter(|it| !used.contains(&it.0))
+                    .map(|it| it.1.clone()),
+            );
+            let args: Vec<_> = args.iter().cloned().chain(use_flags(&used)).collect();
+            (status, output) = print_plan(cluster, at, &args)?;
+        }
+        if status.code() == Some(1) && output.contains("no source has usable data") {
+            return Ok(None);
+        }
+        Check::Procedure.require(
+            status.success(),
+            format!("{} has no plan: {output}", NAMES[at]),
+        )?;
+        Ok(Some(output))
+    }
+
+    /// Runs the plan's last line, and again after each kill. Returns the last output.
+    fn apply(
+        &mut self,
+        cluster: &Cluster,
+        plan: &str,
+        kills: &[(FileOperation, u32)],
+    ) -> Result<String> {
+        let words =
+            next_command(plan).filter(|words| words.first().is_some_and(|it| it == "varve"));
+        let words =
+            words.ok_or_else(|| Check::Procedure.violated(format!("no command ends {plan}")))?;
+        for (operation, nth) in kills {
+            let (calls, mut command) = (operation.calls(), Command::new("strace"));
+            command
+                .args(["-f", "-o"])
+                .arg(cluster.logs.join("apply.strace"));
+            command.args([
+                format!("--trace={calls}"),
+                format!("--inject={calls}:signal=KILL:when={nth}"),
+            ]);
+            let (status, output) =
+                execute(cluster, command.arg(&cluster.server.path).args(&words[1..]))?;
+            let is_killed = status.signal() == Some(Signal::KILL.as_raw());
+            Check::Procedure.require(
+                is_killed || status.success(),
+                format!("the apply failed: {output}"),
+            )?;
+            self.tally.kills += u32::from(is_killed);
+        }
+        let (status, output) = execute(
+            cluster,
+            Command::new(&cluster.server.path).args(&words[1..]),
+        )?;
+        Check::Procedure.require(status.success(), format!("the apply failed: {output}"))?;
+        Ok(output)
+    }
+
+    /// Runs the command on a stopped member that still has its old files, once the recovered one has started.
+    pub(super) fn join(&mut self, cluster: &Cluster, at: usize) -> Result<()> {
+        if self.disaster.fates[at] == Fate::Lost {
+            return Ok(());
+        }
+        let before = Contents::of_member(cluster, at);
+        let (status, plan) = print_plan(cluster, at, &[""; 0])?;
+        let is_join = status.success() && planned_end(&plan).is_none();
+        Check::Procedure.require(
+            is_join,
+            format!("{} is not told to join: {plan}", NAMES[at]),
+        )?;
+        if next_command(&plan).is_some() {
+            let kills = &self.disaster.kills;
+            self.apply(cluster, &plan, &kills[kills.len().min(1)..])?;
+        }
+        before.require_kept(&Contents::of_member(cluster, at))
+    }
+}
