@@ -54,6 +54,17 @@ pub struct Promote {
 }
 
 impl Promote {
+    /// Whether the source is the data directory in the server's settings.
+    fn is_configured_member(&self) -> bool {
+        let configured = self.server.derive(&Typed {
+            texts: Vec::new(),
+            data_dir: None,
+            wal_dir: None,
+        });
+        let source = advice::absolute(&self.source);
+        configured.is_ok_and(|it| advice::absolute(&it.member.data_dir) == source)
+    }
+
     fn derive(&self, name: Option<&str>, peer_urls: Option<&str>) -> Result<Derived> {
         self.server.derive(&Typed {
             texts: vec![("name", name), ("initial-advertise-peer-urls", peer_urls)],
@@ -166,14 +177,13 @@ fn with_advice(args: &Promote, error: &StartError) -> anyhow::Error {
     if !error.is_database_damage() && !error.is_log_damage() {
         return anyhow!(failure);
     }
-    // The file's directories need not be the source.
-    let sources = [&args.source].into_iter().chain(&args.source_wal_dir);
-    let sources: Vec<_> = sources
-        .map(|it| shell::path(&advice::absolute(it)))
-        .collect();
     let recover = args.server.config_file.as_ref().map(|file| {
-        let command = advice::recover_with_file(file.as_ref());
-        format!("{command} {}", sources.join(" "))
+        let mut words = vec![advice::recover_with_file(file.as_ref())];
+        if !args.is_configured_member() {
+            let sources = [&args.source].into_iter().chain(&args.source_wal_dir);
+            words.extend(sources.map(|it| shell::path(&advice::absolute(it))));
+        }
+        words.join(" ")
     });
     let standby = Subject {
         recover: recover.unwrap_or_default(),
