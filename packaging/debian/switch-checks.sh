@@ -42,7 +42,8 @@ check_units() {
     done
     for file in {/etc,/run}/systemd/system.control/etcd.service.d/*.conf; do
         [ "$to" = etcd ] ||
-            fail "$file, from systemctl set-property, cannot follow the member. Move it to $units/etcd.service.d"
+            fail "$file, from systemctl set-property, cannot follow the member. Run:" \
+                "mkdir -p $units/etcd.service.d && mv ${file@Q} $units/etcd.service.d/"
     done
     for file in {/etc,/run,/usr/lib}/systemd/system/{etcd,varve}.service.d/*.conf; do
         lines=$(without_comments "$file")

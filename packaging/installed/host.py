@@ -97,18 +97,19 @@ class Host(Shell):
         """Runs one of the guide's blocks."""
         return self.run(BUILT + block(page, heading, index))
 
-    def plan_recovery(self, arguments: str = "") -> str:
-        """Stops the service, and returns the command that applies the plan."""
-        plan = self.run(f"{block(*RECOVERY).rstrip()} {arguments}")
-        return plan.rsplit("Next command: ", 1)[1]
+    def stop_for_recovery(self) -> None:
+        self.follow(*RECOVERY)
 
-    def start_recovered(self) -> None:
-        self.follow(*RECOVERY, 1)
+    def recover_stopped(self, arguments: str = "") -> None:
+        """Prints a plan, applies it if it changes anything, and starts the member."""
+        plan = self.run(f"{block(*RECOVERY, 1).rstrip()} {arguments}")
+        self.run(plan.partition("Next command: ")[2])
+        self.follow(*RECOVERY, 2)
 
     def recover(self, arguments: str = "") -> None:
         """Follows the guide on a single member."""
-        self.run(self.plan_recovery(arguments))
-        self.start_recovered()
+        self.stop_for_recovery()
+        self.recover_stopped(arguments)
         self.wait("systemctl is-active varve")
 
     def install(self) -> str:

@@ -91,13 +91,18 @@ class Cluster(unittest.TestCase):
             first.wait(f"{KUBECTL} create configmap {name} || {KUBECTL} get configmap {name}")
 
         first.run("systemctl stop varve")
-        for lost, arguments, added in [("bc", "", "one"), ("abc", "--use backup.db", "two")]:
+        # In the last round, the other members keep their data, and could form the old cluster again.
+        rounds = [("bc", "", "one"), ("abc", "--use backup.db", "two"), ("", "--use backup.db", "three")]
+        for lost, arguments, added in rounds:
             # The API server caches this object, which the recovered cluster lacks.
             create("lost")
-            for name in lost:
-                self.hosts[name].run("systemctl stop varve; rm -r /var/lib/varve/default")
-            first.run(first.plan_recovery(arguments))
             for host in self.hosts.values():
-                host.start_recovered()
+                host.stop_for_recovery()
+            for name in lost:
+                self.hosts[name].run("rm -r /var/lib/varve/default")
+            first.recover_stopped(arguments)
+            first.wait("journalctl _PID=$(systemctl show varve -P MainPID) | grep -q 'waiting for its peers'")
+            for name in "bc":
+                self.hosts[name].recover_stopped()
             create(added)
             first.wait(f'[ "$({names})" = "colors {added}" ]')

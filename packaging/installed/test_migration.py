@@ -339,6 +339,18 @@ class Migration(unittest.TestCase):
         self.roll_back()
         self.migrate()
 
+    def test_the_advice_after_set_property_and_after_a_purge(self) -> None:
+        host = self.host
+        host.run("systemctl set-property etcd TasksMax=777")
+        host.run(host.attempt(f"{SWITCH} from-etcd")[1].partition("Run: ")[2])
+        self.migrate()
+        self.assertEqual(host.show("varve", "TasksMax"), "777")
+        host.run("cp /etc/default/varve settings; dpkg --purge varve")
+        self.assertIn("masked varve.service", host.install())
+        host.fails("systemctl start etcd", "masked")
+        host.run("cp settings /etc/default/varve; echo '# Restored' >> /etc/default/varve")
+        self.roll_back()
+
     def test_an_interrupted_switch_only_rolls_forward(self) -> None:
         host = self.host
         forward, back = ("from-etcd", "etcd", self.migrate), ("to-etcd", "varve", self.roll_back)

@@ -95,6 +95,25 @@ class Service(unittest.TestCase):
         host.drop_in("varve", "bind", f"[Service]\nBindPaths=/srv:{DATA}")
         host.fails("varve recover --service", "BindPaths=")
 
+    def test_a_recovery_onto_new_disks(self) -> None:
+        host = self.host
+        host.install()
+        host.run("systemctl enable --now varve; varvectl put key a; mkdir -p /data /wal/lost+found")
+        host.run("varvectl snapshot save /data/a.db; systemctl stop varve")
+        host.append(SETTINGS, "ETCD_DATA_DIR=/data", "ETCD_WAL_DIR=/wal")
+        host.append("/etc/fstab", "/missing /lost nosuchfs noauto")
+        host.drop_in("varve", "lost", "[Unit]\nRequiresMountsFor=/lost")
+        for cause in ("/lost is not mounted", "/data does not belong"):
+            _, refusal = host.attempt("varve recover --service /data/a.db")
+            self.assertIn(cause, refusal)
+            host.run(f"{refusal.partition('run: ')[2]}; rm -f /etc/systemd/system/varve.service.d/lost.conf")
+        host.recover("/data/a.db")
+        self.assertEqual(host.get("key"), "a")
+        # The defaults would select the old directory.
+        host.run("dpkg --purge varve")
+        host.install()
+        host.fails("systemctl is-enabled varve", "disabled")
+
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host
         host.install()

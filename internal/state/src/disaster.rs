@@ -90,16 +90,20 @@ impl<'a> Survey<'a> {
     /// Reads every source completely, except for an archive's base snapshot.
     pub fn read(request: &'a Request) -> Self {
         let mut sources = vec![Source::of_member(request)];
+        let is_own_wal = |name: &str| is_same(&request.dir.wal.to_string_lossy(), name);
         for name in (request.archive.iter().chain(&request.sources)).chain(&request.only) {
-            if !sources.iter().any(|known| is_same(&known.name, name)) {
+            if !is_own_wal(name) && !sources.iter().any(|known| is_same(&known.name, name)) {
                 sources.push(Source::named(request, name));
             }
         }
-        for source in &mut sources {
+        for (at, source) in sources.iter_mut().enumerate() {
             source.is_allowed = if request.only.is_empty() {
                 !request.wants_archive() || is_url(&source.name)
             } else {
-                request.only.iter().any(|name| is_same(&source.name, name))
+                request
+                    .only
+                    .iter()
+                    .any(|name| is_same(&source.name, name) || at == 0 && is_own_wal(name))
             };
         }
         let candidates = candidate::form(request, &mut sources);
@@ -108,6 +112,10 @@ impl<'a> Survey<'a> {
             sources,
             candidates,
         }
+    }
+
+    pub fn is_deliberate(&self) -> bool {
+        self.request.is_deliberate()
     }
 
     /// The membership in the member's own files.
@@ -174,7 +182,10 @@ impl<'a> Survey<'a> {
                     Relation::Unknown => format!("nothing proves that {a} includes {b}"),
                     _ => format!("{a} and {b} belong to different histories"),
                 };
-                let alternative = if facts[other].is_usable {
+                // An option that allows all sources of the latest candidate would stop here again.
+                let [latest, rival] = [best, other].map(|at| self.candidates[at].sources().collect::<Vec<_>>());
+                let is_option = facts[other].is_usable && latest.iter().any(|at| !rival.contains(at));
+                let alternative = if is_option {
                     format!(", or else {}", option(other))
                 } else {
                     String::new()
@@ -260,10 +271,8 @@ impl Chosen<'_> {
                 .candidates
                 .iter()
                 .filter(|it| it.sources().any(|used| used == at));
-            let is_covered = |other: &Candidate| {
-                other.end.1 == other.committed.index
-                    && candidate.relation(other, sources) == Relation::Includes
-            };
+            let is_covered =
+                |other: &Candidate| candidate.relation(other, sources) == Relation::Includes;
             if source.has_wal() || !own.any(is_covered) {
                 notes.push(format!(
                     "{} may have writes that the result lacks.",

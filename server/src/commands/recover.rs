@@ -61,8 +61,8 @@ fn recover(args: &Args) -> Result<(), Failure> {
         owner::preserving_fs(),
         DataDir::new(&config.data_dir, config.wal_dir.as_deref()),
     );
-    if args.service.is_some() {
-        service::check_volumes(&config, &dir)?;
+    if let Some(unit) = &args.service {
+        service::check_directories(unit, &config, &dir)?;
     }
     let mut swap = Swap::new(fs.clone(), dir.clone());
     swap.check()?;
@@ -151,7 +151,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
         Peers::ask(&config, &survey, None)?.check_stopped(recovery.is_some())
     };
     check_stopped()?;
-    service::create_data_dir(args, &request.dir.root)?;
+    service::create_directories(args, &request.dir)?;
     let root = swap.begin()?;
     let prepare = || -> Result<Record, Failure> {
         let result = match &recovery {

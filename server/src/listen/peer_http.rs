@@ -68,7 +68,7 @@ impl HttpHandler for NothingYet {
         request: Request<HttpBody>,
         _: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
-        let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, "the member is starting");
+        let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, routes::IS_STARTING);
         let header = match self.early {
             Early::Unknown => None,
             Early::NoData => Some((routes::NO_DATA, HeaderValue::from_static("true"))),

@@ -106,6 +106,9 @@ pub(crate) enum RejoinResponse {
     Wait(String),
 }
 
+/// The body of an [`Early`] response, which tells it from a proxy's error.
+pub(crate) const IS_STARTING: &str = "the member is starting";
+
 /// What a member tells its peers before it runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Early {

@@ -116,9 +116,9 @@ pub struct Parent {
 pub struct Origin {
     pub(crate) lineage: String,
     pub(crate) parent: Parent,
-    /// The IDs of the clusters whose histories the member supersedes, whatever their lineage.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub(crate) replaces: Vec<u64>,
+    /// Whether the member supersedes every other cluster's history, and not only those of its lineage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) replaces_all: bool,
 }
 
 impl Origin {
@@ -133,15 +133,18 @@ impl Origin {
                 revision: position.revision,
                 restored: true,
             },
-            replaces: Vec::new(),
+            replaces_all: false,
         }
     }
 
-    /// Also supersedes the histories of these clusters.
+    /// Makes the member supersede whatever its archive holds when it first reads it.
     #[doc(hidden)]
     #[must_use]
-    pub fn replacing(self, replaces: Vec<u64>) -> Self {
-        Self { replaces, ..self }
+    pub fn replacing_all(self, replaces_all: bool) -> Self {
+        Self {
+            replaces_all,
+            ..self
+        }
     }
 
     /// Stores this in the restored member's directory, where its archiver will find it.

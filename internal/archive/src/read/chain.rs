@@ -449,7 +449,7 @@ impl Chain {
                 revision: position.revision,
                 restored: true,
             },
-            replaces: Vec::new(),
+            replaces_all: false,
         }
     }
 }

@@ -134,7 +134,7 @@ fn discover(
         let origin: Origin = manifest::decode(&context.local.member_dir.join(ORIGIN_FILE), &bytes)?;
         let histories = group(&context.repository, timelines)?;
         let is_replaced = |timeline: &Arc<Timeline>| {
-            (timeline.cluster_id()).is_some_and(|id| origin.replaces.contains(&id))
+            origin.replaces_all && timeline.cluster_id() != Some(manifest.writer.cluster_id)
         };
         let related = histories.iter().filter(|history| {
             history.has_lineage(&origin.lineage) || history.leading().any(is_replaced)

@@ -252,17 +252,8 @@ impl Chosen<'_> {
             Some(archived) => archived.chain.origin(position),
             None => Origin::outside(&self.base().name, position, nonce),
         };
-        let current = own
-            .and_then(|it| it.histories.as_ref())
-            .map(|it| &it.current);
-        let known = [sources[0].cluster_id, self.cluster_id()]
-            .into_iter()
-            .flatten();
-        origin.replacing(
-            known
-                .chain(current.into_iter().flatten().copied())
-                .collect(),
-        )
+        // The archive may be unreadable now, and a snapshot does not name its cluster.
+        origin.replacing_all(request.archive.is_some())
     }
 }
 

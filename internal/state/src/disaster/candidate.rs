@@ -224,6 +224,8 @@ impl Candidate {
             match self.includes(other.committed, sources) {
                 Some(true) => Relation::Includes,
                 Some(false) => Relation::Differs,
+                // A member's database has applied its own WAL, which corruption has since cut short.
+                None if other.wal == Some(self.base) => Relation::Includes,
                 None => Relation::Unknown,
             }
         }

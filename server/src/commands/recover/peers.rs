@@ -33,6 +33,8 @@ pub(super) struct Peer {
 pub(super) enum State {
     /// It may be stopped, lost, or serving behind a partition.
     NotExamined(String),
+    /// It has not examined its files yet.
+    Starting,
     /// It waits for a cluster.
     Empty,
     /// It belongs to a restored cluster in which this member has never run.
@@ -157,6 +159,17 @@ impl Peers {
                 _ => {}
             }
         }
+        // It may be the recovered member.
+        if let Some(peer) = self
+            .others
+            .iter()
+            .find(|peer| matches!(peer.state, State::Starting))
+        {
+            return Verdict::Stop(format!(
+                "{} is starting. Run this command again in a moment, or stop that member",
+                peer.name
+            ));
+        }
         if let Some((name, _)) = self.old().find(|(_, old)| old.has_quorum) {
             return Verdict::Stop(format!("{name} serves with a quorum. {REJOIN}"));
         }
@@ -211,7 +224,8 @@ impl State {
         match response {
             Response::Failed(error) => Self::NotExamined(error),
             Response::Early(Early::NoData) => Self::Empty,
-            Response::Early(Early::Unknown | Early::HasRun(_)) => Self::Old(Old::default()),
+            Response::Early(Early::Unknown) => Self::Starting,
+            Response::Early(Early::HasRun(_)) => Self::Old(Old::default()),
             Response::Early(Early::HasLog(starting))
                 if starting.origin == Origin::Restored && starting.token.is_none() =>
             {
@@ -258,7 +272,7 @@ impl State {
     }
 
     pub(super) fn has_data(&self) -> bool {
-        matches!(self, Self::Old(_) | Self::Recovered { .. })
+        matches!(self, Self::Starting | Self::Old(_) | Self::Recovered { .. })
     }
 }
 
@@ -266,6 +280,7 @@ impl fmt::Display for State {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotExamined(error) => write!(f, "not examined: {error}"),
+            Self::Starting => f.write_str("starting"),
             Self::Empty => f.write_str("running, empty"),
             Self::Recovered { cluster_id } => {
                 write!(f, "running, recovered as cluster {cluster_id:x}")

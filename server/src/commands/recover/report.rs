@@ -132,7 +132,7 @@ impl<'a> Report<'a> {
         ];
         plan.extend(chosen.notes());
         plan.push(format!(
-            "Create a new cluster of {members}, and a {engine} database on this member."
+            "Create a new cluster of {members}, with the {engine} engine on this member."
         ));
         let highest = self.survey.highest_revision();
         plan.push(format!("Continue above revision {highest}, and compact the history, so that clients resynchronize."));
@@ -164,6 +164,11 @@ impl<'a> Report<'a> {
             plan.push("Warning: the old cluster has members that the new one lacks. If they return, both clusters can serve.".to_owned());
         }
 
+        let comparison = if self.survey.is_deliberate() {
+            "Apply this plan on this member only."
+        } else {
+            "Print a plan on each that has data, and apply only the one with the highest term, then index."
+        };
         let mut first = Vec::new();
         let names = |test: fn(&State) -> bool| {
             let matching = self.peers.others.iter().filter(|peer| test(&peer.state));
@@ -176,18 +181,23 @@ impl<'a> Report<'a> {
             .filter(|it| !it.is_empty())
         };
         first.extend(names(State::has_data).map(|names| format!("Stop {names}.")));
-        first.extend(names(|state| matches!(state, State::NotExamined(_))).map(|names| {
-            format!("Make sure that these are stopped: {names}. Run `varve recover` on each that has data, and apply the plan with the highest term, then index.")
-        }));
+        first.extend(
+            names(|state| matches!(state, State::NotExamined(_)))
+                .map(|names| format!("Make sure that these are stopped: {names}. {comparison}")),
+        );
         self.later_steps = vec![self.start()];
         if members.len() > 1 {
+            let recover = match self.args.service {
+                Some(_) => "`sudo varve recover --service`",
+                None => "`varve recover` with its own settings",
+            };
             let wait = if self.config.auto_rejoin {
                 "all of them"
             } else {
                 "a majority"
             };
             self.later_steps.push(format!(
-                "Then start the other members as usual. On one that still has data, first run `varve recover`, which moves it aside. The cluster needs {wait} to start."
+                "On each other member, run {recover} and follow its plan, which moves any old data aside, before you start it. Old members would form the old cluster again. The new one needs {wait} to start."
             ));
         }
         if drops_members {

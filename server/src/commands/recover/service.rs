@@ -2,7 +2,7 @@
 //!
 //! systemd itself reads the environment files and expands the command line, in a transient unit. The command does not run
 //! there, because it needs the operator's terminal, and backups that the member may not read.
-use std::os::unix::fs::chown;
+use std::os::unix::fs::{MetadataExt as _, chown};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use std::process::Command;
 use varve_state::directory::advice::absolute;
 use varve_state::directory::layout::{DataDir, unusable};
 use varve_state::directory::shell;
-use varve_vfs::{RealFs, durable};
+use varve_vfs::{RealFs, durable, is_link_or_mount};
 
 use super::Failure;
 use super::args::Args;
@@ -126,16 +126,20 @@ pub(super) fn enter(args: &Args, environment: &Environment) -> Result<(), Failur
         return Err(unsupported("another program in ExecStart=").into());
     }
 
-    let mut properties = Vec::new();
-    for name in ["Environment", "RequiresMountsFor"] {
-        let value = property(unit, name)?;
-        properties.extend((!value.is_empty()).then(|| format!("{name}={value}")));
-    }
-    for line in property(unit, "EnvironmentFiles")?.lines() {
+    let variables = Some(property(unit, "Environment")?).filter(|it| !it.is_empty());
+    let mut properties = Vec::from_iter(variables.map(|it| format!("Environment={it}")));
+    let (files, required) = (
+        property(unit, "EnvironmentFiles")?,
+        property(unit, "RequiresMountsFor")?,
+    );
+    let mut paths: Vec<&Path> = required.split_whitespace().map(Path::new).collect();
+    for line in files.lines() {
         let (path, ignores_errors) = line.rsplit_once(" (ignore_errors=").unwrap_or((line, ""));
         let prefix = if ignores_errors == "yes)" { "-" } else { "" };
         properties.push(format!("EnvironmentFile={prefix}{path}"));
+        paths.push(path.as_ref());
     }
+    check_mounted(&paths)?;
     let flags = run_in_unit(&properties, &[&["printf", r"%s\0"], &words[..]].concat())?;
     let variables = run_in_unit(&properties, &["env", "--null"])?;
     let directory = property(unit, "WorkingDirectory")?;
@@ -184,39 +188,82 @@ fn spellings(path: &Path) -> impl Iterator<Item = PathBuf> {
 
 /// An unmounted volume would look like lost data now, and hide the recovered files later. Only the operator knows
 /// whether it is the member's or a retired one, so this mounts nothing.
-pub(super) fn check_volumes(config: &Config, dir: &DataDir) -> Result<(), Failure> {
+fn check_mounted(paths: &[&Path]) -> Result<(), Failure> {
     let listed = output(Command::new("systemctl").args([
         "list-unit-files",
         "--no-legend",
         "--full",
         "--type=mount",
     ]))?;
+    let paths: Vec<_> = paths.iter().flat_map(|path| spellings(path)).collect();
     for unit in listed.lines().filter_map(|line| line.split(' ').next()) {
         let mount = property(unit, "Where")?;
-        let has =
-            |path: &Path| !mount.is_empty() && spellings(path).any(|it| it.starts_with(&mount));
-        let archive = config
-            .archive
-            .as_ref()
-            .and_then(|it| it.url.strip_prefix("file://"));
-        let has_data = has(&dir.snap) || has(&dir.wal);
-        if !(has_data || archive.is_some_and(|root| has(root.as_ref())))
-            || property(unit, "ActiveState")? == "active"
-            || property(unit, "LoadState")? == "masked"
+        if !mount.is_empty()
+            && paths.iter().any(|path| path.starts_with(&mount))
+            && property(unit, "ActiveState")? != "active"
+            && property(unit, "LoadState")? != "masked"
         {
-            continue;
+            return Err(format!(
+                "{mount} is not mounted. If the member still uses that volume, mount it. If it is lost or retired, remove it from /etc/fstab, or run: systemctl mask -- {}",
+                shell::word(unit.as_bytes())
+            ).into());
         }
-        let what = format!("{mount} is not mounted");
-        if has_data {
-            let unit = shell::word(unit.as_bytes());
-            return Err(format!("{what}. If it is this member's volume, mount it. If it is lost or retired, remove it from /etc/fstab, or run: systemctl mask -- {unit}").into());
-        }
-        // The operator can go without an archive.
-        super::print(&format!(
-            "Warning: {what}, so the archive may look empty or unreadable."
-        ));
     }
     Ok(())
+}
+
+/// Fails unless the service could use the member's directories.
+pub(super) fn check_directories(unit: &str, config: &Config, dir: &DataDir) -> Result<(), Failure> {
+    check_mounted(&[&dir.snap, &dir.wal])?;
+    // The operator can go without an archive.
+    if let Some(root) = config
+        .archive
+        .as_ref()
+        .and_then(|it| it.url.strip_prefix("file://"))
+        && let Err(error) = check_mounted(&[root.as_ref()])
+    {
+        super::print(&format!(
+            "Warning: the archive may look empty or unreadable, because {error}"
+        ));
+    }
+    let Some((uid, gid)) = owner(unit)? else {
+        return Ok(());
+    };
+    // New files get their directory's owner.
+    for path in directories(dir).into_iter().filter(|path| is_used(path)) {
+        if path.metadata().map_err(unusable(&path))?.uid() != uid {
+            let path = shell::path(&absolute(&path));
+            return Err(format!("{path} does not belong to the user of {unit}. If it is only this member's, run: chown {uid}:{gid} {path}").into());
+        }
+    }
+    Ok(())
+}
+
+/// The data directory, `member`, and a WAL directory that a recovery leaves in place.
+fn directories(dir: &DataDir) -> Vec<PathBuf> {
+    let is_kept = !dir.wal.starts_with(dir.member()) || is_link_or_mount(&dir.wal);
+    let wal = is_kept.then(|| dir.wal.clone());
+    [dir.root.clone(), dir.member()]
+        .into_iter()
+        .chain(wal)
+        .collect()
+}
+
+/// False for a directory that is missing, or is a new volume.
+fn is_used(dir: &Path) -> bool {
+    let mut entries = dir.read_dir().into_iter().flatten().flatten();
+    entries.any(|entry| entry.file_name() != "lost+found")
+}
+
+/// The user and group IDs of the service, unless it runs as root or systemd assigns its files at the start.
+fn owner(unit: &str) -> Result<Option<(u32, u32)>, Failure> {
+    let user = property(unit, "User")?;
+    if user.is_empty() || property(unit, "DynamicUser")? == "yes" {
+        return Ok(None);
+    }
+    let id =
+        |flag| Ok::<u32, Failure>(output(Command::new("id").args([flag, "--", &user]))?.parse()?);
+    Ok(Some((id("-u")?, id("-g")?)).filter(|(uid, _)| *uid != 0))
 }
 
 /// A service that waits for its restart has no process to detect.
@@ -230,31 +277,25 @@ pub(super) fn check_stopped(args: &Args) -> Result<(), Failure> {
     }
 }
 
-/// New files inherit their directory's owner, but the parent of a lost data directory can be root's.
-pub(super) fn create_data_dir(args: &Args, root: &Path) -> Result<(), Failure> {
-    // An empty one may be a new volume, or the result of an interrupted call.
-    let is_used = root
-        .read_dir()
-        .is_ok_and(|mut all| all.any(|it| it.is_ok_and(|it| it.file_name() != "lost+found")));
-    let Some(unit) = args.service.as_ref().filter(|_| !is_used) else {
+/// Gives the service's user each of the member's directories that is missing or empty. After a lost disk, they are root's.
+pub(super) fn create_directories(args: &Args, dir: &DataDir) -> Result<(), Failure> {
+    let Some((uid, gid)) = args.service.as_deref().map(owner).transpose()?.flatten() else {
         return Ok(());
     };
-    let user = property(unit, "User")?;
-    // systemd assigns the directory of a dynamic user at the start.
-    if user.is_empty() || property(unit, "DynamicUser")? == "yes" {
-        return Ok(());
-    }
-    let id =
-        |flag| Ok::<u32, Failure>(output(Command::new("id").args([flag, "--", &user]))?.parse()?);
-    let (uid, gid) = (id("-u")?, id("-g")?);
-    let missing: Vec<_> = root
-        .ancestors()
-        .skip(1)
-        .take_while(|level| !level.as_os_str().is_empty() && !level.exists())
-        .collect();
-    durable::create_dir_all(&RealFs, root, 0o700).map_err(unusable(root))?;
-    for level in missing.into_iter().chain([root]) {
-        chown(level, Some(uid), Some(gid)).map_err(unusable(level))?;
+    for path in directories(dir)
+        .iter()
+        .filter(|path| !is_used(path))
+        .map(|path| absolute(path))
+    {
+        let missing: Vec<_> = path
+            .ancestors()
+            .skip(1)
+            .take_while(|level| !level.exists())
+            .collect();
+        durable::create_dir_all(&RealFs, &path, 0o700).map_err(unusable(&path))?;
+        for level in missing.into_iter().chain([&*path]) {
+            chown(level, Some(uid), Some(gid)).map_err(unusable(level))?;
+        }
     }
     Ok(())
 }

@@ -127,7 +127,9 @@ impl<'a> HttpNetwork<'a> {
         if is_empty {
             return Ok(Response::Early(Early::NoData));
         }
-        if let Some(early) = Early::of(&response).filter(|early| *early != Early::Unknown) {
+        let is_from_member =
+            |early: &Early| *early != Early::Unknown || response.text() == routes::IS_STARTING;
+        if let Some(early) = Early::of(&response).filter(is_from_member) {
             return Ok(Response::Early(early));
         }
         let cluster = remote::parse_cluster(url, &response)?;

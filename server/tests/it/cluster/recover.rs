@@ -262,7 +262,7 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
         plan(&group, 0, &["--use", text(&part)], 0).contains(&format!("Use {}", part.display()))
     );
     assert!(flip(&wal) > 0);
-    assert!(recover(&mut group, &[]).contains("WAL: corrupt"));
+    assert!(recover(&mut group, &[text(&wal)]).contains("WAL: corrupt"));
     assert_eq!(value(&group, 0, "account"), VALUE);
     assert!(
         wal.join("before-recovery-1/0000000000000000-0000000000000000.wal")
@@ -333,7 +333,12 @@ fn a_rewind_and_a_snapshot_each_supersede_the_archived_history() {
 
     std::fs::remove_dir_all(&group.seats[0].data_dir).unwrap();
     finish(Command::new("gzip").arg(&backup), 0);
-    recover(&mut group, &["--use", "backup.gz"]);
+    // Nothing shows which cluster the snapshot replaces.
+    let unmounted = group.dir.path().join("unmounted");
+    std::fs::rename(archive(&group), &unmounted).unwrap();
+    apply(&plan(&group, 0, &["--use", "backup.gz"], 0), 0);
+    std::fs::rename(unmounted, archive(&group)).unwrap();
+    start_from(&mut group, 0);
     assert_eq!(
         (&*value(&group, 0, "account"), &*value(&group, 0, "later")),
         (VALUE, "")
@@ -392,4 +397,26 @@ fn a_member_can_serve_alone_and_keeps_its_v2_keys() {
     assert_eq!(value(&group, 0, "account"), VALUE);
     let kept = crate::harness::get(address.0, "/v2/keys/old");
     assert!(kept.is_some_and(|body| body.contains("kept")));
+}
+
+#[test]
+fn a_peer_that_is_starting_may_be_the_recovered_member() {
+    use std::io::{BufRead as _, BufReader, Write as _};
+    let group = Group::new(vec![binary(); 2]).unwrap();
+    let peer =
+        std::net::TcpListener::bind((group.seats[1].address, crate::harness::PEER_PORT)).unwrap();
+    let responder = std::thread::spawn(move || {
+        let (mut stream, _) = peer.accept().unwrap();
+        let mut lines = BufReader::new(&stream).lines();
+        while !lines.next().unwrap().unwrap().is_empty() {}
+        let body = "the member is starting";
+        write!(
+            stream,
+            "HTTP/1.1 503 Service Unavailable\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        )
+        .unwrap();
+    });
+    refuses(&group, 0, &[], "is starting. Run this command again");
+    responder.join().unwrap();
 }
