@@ -106,7 +106,7 @@ pub(super) fn verify(cluster: &mut Cluster, ledger: &Ledger) -> Result<()> {
     ]);
     let output = run(command
         .arg(&cluster.archive_key)
-        .env("TMPDIR", &cluster.scratch));
+        .env("TMPDIR", &cluster.temp));
     let output = output.map_err(|error| Check::Archive.violated(error))?;
     let restored = number_after(&output, "OK: restored revision ", 10).context(output)?;
     let expected = ledger.last().revision;

@@ -33,6 +33,8 @@ pub(super) struct Cluster {
     pub(super) logs: PathBuf,
     /// For the archive, snapshots and copies.
     pub(super) scratch: PathBuf,
+    /// For files that are not sources.
+    pub(super) temp: PathBuf,
     pub(super) archive: Option<PathBuf>,
     pub(super) archive_key: PathBuf,
     pub(super) members: Vec<Member>,
@@ -140,6 +142,7 @@ impl Cluster {
             server: server.clone(),
             logs: logs.to_owned(),
             scratch,
+            temp: disk("temp", Layout::Plain)?.root,
             archive: plan.has_archive.then_some(archive),
             archive_key,
             members,

@@ -102,7 +102,7 @@ fn commands(cluster: &Cluster, sources: &Sources, recovery: &Recovery) -> Vec<(V
 
 fn restore(cluster: &Cluster, args: &[String]) -> Result<State> {
     let (dir, peer) = (
-        cluster.scratch.join(NAME),
+        cluster.temp.join(NAME),
         format!("http://{HOST}:{PEER_PORT}"),
     );
     files::delete(&dir)?;
@@ -115,7 +115,7 @@ fn restore(cluster: &Cluster, args: &[String]) -> Result<State> {
     run(command
         .arg("--data-dir")
         .arg(&dir)
-        .env("TMPDIR", &cluster.scratch))?;
+        .env("TMPDIR", &cluster.temp))?;
 
     let (api, mut command) = (
         Api::new((HOST, CLIENT_PORT).into()),

@@ -83,7 +83,7 @@ fn offered(output: &str, given: &[String]) -> Option<Vec<String>> {
 }
 
 fn execute(cluster: &Cluster, command: &mut Command) -> Result<(ExitStatus, String)> {
-    command.env("TMPDIR", &cluster.scratch);
+    command.env("TMPDIR", &cluster.temp);
     let mut process = Process::spawn(command, cluster.logs.join("recover.log"))?;
     let status = process
         .wait(DEADLINE)

@@ -126,10 +126,10 @@ impl Disaster {
         let lag = pick(rng, &[None, Some(Lag::Behind), Some(Lag::Deposed)]);
         // Each limit is about the number of such calls in an apply.
         let limits = [
-            (Rename, 12),
-            (Rename, 12),
-            (Sync, 40),
-            (CreateDirectory, 8),
+            (Rename, 18),
+            (Rename, 18),
+            (Sync, 61),
+            (CreateDirectory, 22),
             (Delete, 3),
         ];
         let kills = (0..rng.u8(..3)).map(|_| {
