@@ -138,6 +138,21 @@ impl<'a> Survey<'a> {
                 source.name
             ));
         }
+        let lacks_wal = |it: &&Candidate| it.wal.is_none() && sources[it.base].lacks_wal;
+        if let Some(candidate) = self
+            .candidates
+            .iter()
+            .find(lacks_wal)
+            .filter(|_| !request.is_deliberate())
+        {
+            let used = sources.iter().filter(|source| !source.is_empty());
+            return Err(format!(
+                "{} has a database, but no WAL, which would have the latest writes. If a volume is not mounted, mount it. If the WAL is \
+                 elsewhere, add its directory as an argument. To go without it, pass {}",
+                sources[candidate.base].name,
+                shell::flags(used.map(|source| ("use", Some(shell::word(source.name.as_bytes())))))
+            ));
+        }
         let facts = self.candidates.iter().map(|candidate| Facts {
             end: candidate.end,
             is_usable: candidate.method != Method::Unusable,
@@ -177,6 +192,11 @@ impl<'a> Survey<'a> {
                 option(at)
             )),
             Err(Stop::Conflict(best, other, relation)) => {
+                // A database of etcd 3.4 has no term, so it ranks last although it may be ahead.
+                let (best, other, relation) = match (relation, facts[other].end) {
+                    (Relation::Behind, (0, _)) => (other, best, Relation::Unknown),
+                    _ => (best, other, relation),
+                };
                 let (a, b) = (name(best), name(other));
                 let conflict = match relation {
                     Relation::Unknown => format!("nothing proves that {a} includes {b}"),
@@ -239,6 +259,11 @@ impl Chosen<'_> {
     /// The old cluster's members, unless only an archive has them.
     pub fn members(&self) -> Option<&Cluster> {
         self.base().members()
+    }
+
+    /// An upper bound of its revision.
+    pub fn highest_revision(&self) -> i64 {
+        self.candidate.highest_revision
     }
 
     /// The approximate size of the data.

@@ -6,6 +6,7 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use varve_raftnode::membership::Cluster;
 use varve_state::Identity;
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::replay::Scratch;
@@ -123,7 +124,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
         )),
         (Verdict::Join(url), _) => Ok((report.join(&url), None)),
         (Verdict::Recover, Ok(chosen)) => {
-            let members = members(args, &config)?;
+            let members = members(args, &config, chosen.members().or(survey.own_members()))?;
             Ok((
                 report.recover(&chosen, &members, engine(&config, &survey)),
                 Some((chosen, members)),
@@ -186,17 +187,27 @@ fn recover(args: &Args) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The members of the new cluster.
-fn members(args: &Args, config: &Config) -> Result<InitialCluster, Failure> {
-    let listed = &config.initial_cluster;
-    if args.alone || config.discovery.is_some() || listed.urls(&config.name).is_none() {
-        return Ok(InitialCluster::single(
-            &config.name,
-            &config.initial_advertise_peer_urls,
-        ));
+/// The voters of the new cluster: the configured members, except the learners of the `old` one. A standby recovers alone.
+fn members(args: &Args, config: &Config, old: Option<&Cluster>) -> Result<InitialCluster, Failure> {
+    let (listed, own) = (&config.initial_cluster, &config.initial_advertise_peer_urls);
+    let learners = || {
+        old.into_iter()
+            .flat_map(Cluster::members)
+            .filter(|it| it.is_learner)
+    };
+    let is_learner =
+        |urls: &[String]| learners().any(|it| it.peer_urls.iter().any(|url| urls.contains(url)));
+    if args.alone || config.discovery.is_some() || listed.urls(&config.name).is_none_or(is_learner)
+    {
+        return Ok(InitialCluster::single(&config.name, own));
     }
-    listed.verify(&config.name, &config.initial_advertise_peer_urls)?;
-    Ok(listed.clone())
+    listed.verify(&config.name, own)?;
+    let voters = listed.iter().filter(|(_, urls)| !is_learner(urls));
+    let entries =
+        voters.flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
+    Ok(InitialCluster::parse(
+        &entries.collect::<Vec<_>>().join(","),
+    )?)
 }
 
 fn engine(config: &Config, survey: &Survey<'_>) -> EngineKind {

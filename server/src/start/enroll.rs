@@ -66,7 +66,12 @@ impl Enrollment {
             match self.enroll(repair, network, api) {
                 Ok(first) => first,
                 Err(Setback::Stop(error)) => return Err(error),
-                Err(Setback::Wait(reason)) => return self.wait(&reason, waited).map(|()| None),
+                Err(Setback::Wait(reason)) => {
+                    return match join_restored(repair, network, waited)? {
+                        None => self.wait(&reason, waited).map(|()| None),
+                        joined => Ok(joined),
+                    };
+                }
             }
         } else {
             // These URLs are only a fallback for a member that has not caught up, so they must not prevent a start.
@@ -198,6 +203,20 @@ impl Enrollment {
             remotes: others.cloned().collect(),
         }))
     }
+}
+
+/// A recovered cluster has no quorum until its configured members have joined it, as they would without `--join`.
+fn join_restored(
+    repair: &Repair<'_>,
+    network: &HttpNetwork<'_>,
+    waited: Duration,
+) -> Result<Option<Recovered>, StartError> {
+    if repair.config.initial_cluster.len() < 2 {
+        return Ok(None);
+    }
+    let mut founder = repair.config.clone();
+    (founder.join, founder.initial_cluster_is_new) = (None, true);
+    repair.with_config(&founder).join_restored(network, waited)
 }
 
 /// Whether the step would be unsafe with an outdated member list. The others must not need a quorum, which they can restore.

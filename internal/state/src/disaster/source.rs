@@ -61,6 +61,8 @@ pub struct Source {
     pub(super) histories: Option<Histories>,
     /// Why its database may be wrong although it is intact.
     pub(super) doubt: Option<String>,
+    /// Whether it is a data directory with a database, but no WAL.
+    pub(super) lacks_wal: bool,
     pub(super) warnings: Vec<String>,
     pub(super) loses_v2_keys: bool,
     pub(super) bytes: u64,
@@ -264,6 +266,10 @@ impl Source {
         }
         if has_wal && files.has_wal()? {
             self.read_wal(files, fingerprint)?;
+        } else if has_wal && self.database.is_some() {
+            self.findings
+                .push(format!("WAL: none in {}", absolute(&dir.wal).display()));
+            self.lacks_wal = true;
         }
         Ok(())
     }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use varve_machine::StartError;
 use varve_raftnode::membership::to_json;
-use varve_vfs::{DynFs, File, durable, is_link_or_mount, parent_dir};
+use varve_vfs::{DynFs, File, durable, is_link_or_mount, owner, parent_dir};
 
 use crate::directory::layout::{DataDir, MEMBER, REPLACED_PREFIX, STAGED, WAL, unusable};
 use crate::new_cluster::lock;
@@ -161,21 +161,36 @@ impl Swap {
         Ok(())
     }
 
-    /// The WAL goes to `member/wal`. A member with `--wal-dir` moves it at its start.
     fn install(&self, from: &Path) -> Result<(), StartError> {
-        let (fs, member) = (&*self.fs, self.dir.member());
+        let (fs, member, wal) = (&*self.fs, self.dir.member(), &self.dir.wal);
+        let is_wal_elsewhere = *wal != self.dir.default_wal() || self.is_volume(wal);
         for entry in self.names_in(from)? {
-            let (source, target) = (from.join(&entry), member.join(&entry));
-            if entry == WAL && self.is_volume(&target) {
+            let source = from.join(&entry);
+            if entry == WAL && is_wal_elsewhere {
+                self.create_wal_dir()?;
+                // It has one segment, which appears atomically.
                 for segment in self.names_in(&source)? {
-                    let (source, target) = (source.join(&segment), target.join(&segment));
+                    let (source, target) = (source.join(&segment), wal.join(&segment));
                     let bytes = fs.read(&source).map_err(unusable(&source))?;
                     durable::write_file(fs, &target, &bytes, 0o600).map_err(unusable(&target))?;
                 }
             } else {
                 self.create(&member)?;
-                self.rename(&source, &target)?;
+                self.rename(&source, &member.join(&entry))?;
             }
+        }
+        Ok(())
+    }
+
+    /// The WAL is often below a mount point, which belongs to root.
+    fn create_wal_dir(&self) -> Result<(), StartError> {
+        let is_new = |dir: &&Path| {
+            self.fs.working_dir().is_some() && dir.file_name().is_some() && !dir.exists()
+        };
+        let new: Vec<_> = self.dir.wal.ancestors().take_while(is_new).collect();
+        self.create(&self.dir.wal)?;
+        for dir in new {
+            owner::inherit(dir, &self.dir.root);
         }
         Ok(())
     }

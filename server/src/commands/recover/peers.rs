@@ -38,7 +38,11 @@ pub(super) enum State {
     /// It waits for a cluster.
     Empty,
     /// It belongs to a restored cluster in which this member has never run.
-    Recovered { cluster_id: u64 },
+    Recovered {
+        cluster_id: u64,
+        /// Whether this member's settings would join it with an empty directory, and not create or seek another cluster.
+        is_joinable: bool,
+    },
     /// It runs or is starting, and has data.
     Old(Old),
 }
@@ -115,7 +119,9 @@ impl Peers {
                 name: format!("{name} ({})", urls.join(", "))
                     .trim_start()
                     .to_owned(),
-                state: State::of(response, running, chosen),
+                state: State::of(response, running, chosen, &|reached| {
+                    would_join(config, urls, reached)
+                }),
             });
         let mut others: Vec<_> = peers.collect();
         Ok(Self {
@@ -143,21 +149,33 @@ impl Peers {
                 _ => "this member is running; stop it first",
             }.to_owned());
         }
+        if let Some(name) = self.old_quorum() {
+            return Verdict::Stop(format!("{name} serves with a quorum. {REJOIN}"));
+        }
         for Peer { name, state } in &self.others {
-            match state {
-                State::Recovered { .. } if is_deliberate => {
-                    return Verdict::Stop(format!(
-                        "{name} has already been recovered. To recover again, stop it first"
-                    ));
-                }
-                State::Recovered { cluster_id }
-                    if own.is_empty() || own.cluster_id == Some(*cluster_id) =>
-                {
-                    return Verdict::Start(name.clone());
-                }
-                State::Recovered { .. } => return Verdict::Join(name.clone()),
-                _ => {}
-            }
+            let &State::Recovered {
+                cluster_id,
+                is_joinable,
+            } = state
+            else {
+                continue;
+            };
+            return if is_deliberate {
+                Verdict::Stop(format!(
+                    "{name} has already been recovered. To recover again, stop it first"
+                ))
+            } else if own.cluster_id == Some(cluster_id) {
+                Verdict::Start(name.clone())
+            } else if !is_joinable {
+                Verdict::Stop(format!(
+                    "{name} has been recovered, but this member's settings would not join it, and could create another cluster. \
+                     Give it the same --initial-cluster and --initial-cluster-token as that member, and run this command again"
+                ))
+            } else if own.is_empty() {
+                Verdict::Start(name.clone())
+            } else {
+                Verdict::Join(name.clone())
+            };
         }
         // It may be the recovered member.
         if let Some(peer) = self
@@ -169,9 +187,6 @@ impl Peers {
                 "{} is starting. Run this command again in a moment, or stop that member",
                 peer.name
             ));
-        }
-        if let Some((name, _)) = self.old().find(|(_, old)| old.has_quorum) {
-            return Verdict::Stop(format!("{name} serves with a quorum. {REJOIN}"));
         }
         if self.has_joinable_cluster {
             return Verdict::Stop(format!(
@@ -210,6 +225,18 @@ impl Peers {
         }
     }
 
+    /// A peer that serves, unless in the recovered cluster that awaits this member.
+    fn old_quorum(&self) -> Option<&str> {
+        let is_recovered = |id| {
+            let mut states = self.others.iter().map(|peer| &peer.state);
+            states.any(|state| matches!(state, State::Recovered { cluster_id, .. } if Some(*cluster_id) == id))
+        };
+        let serving = self
+            .old()
+            .find(|(_, old)| old.has_quorum && !is_recovered(old.cluster_id));
+        serving.map(|(name, _)| name)
+    }
+
     fn old(&self) -> impl Iterator<Item = (&str, &Old)> {
         self.others.iter().filter_map(|peer| match &peer.state {
             State::Old(old) => Some((&*peer.name, old)),
@@ -218,9 +245,38 @@ impl Peers {
     }
 }
 
+/// Whether this member, started empty, would join the recovered peer at `urls`. A peer that is starting lists no members yet.
+fn would_join(config: &Config, urls: &[String], peer: Option<&Reached>) -> bool {
+    let described = config
+        .initial_cluster
+        .members(&config.initial_cluster_token)
+        .unwrap_or_default();
+    let asks_it = described
+        .iter()
+        .any(|member| member.peer_urls.iter().any(|url| urls.contains(url)));
+    let Some(peer) = peer else { return asks_it };
+    let has_quorum = peer
+        .history
+        .as_ref()
+        .is_some_and(|history| history.is_current);
+    if config.join.is_some() && has_quorum {
+        true
+    } else if config.is_declared_existing() {
+        asks_it && described.len() == peer.members.len()
+    } else {
+        let own_id = peer.listed.as_ref().map(|own| own.id);
+        asks_it && described.iter().any(|member| Some(member.id) == own_id)
+    }
+}
+
 impl State {
     /// `running` is the number of members that run.
-    fn of(response: Response, running: usize, chosen: Option<&Chosen<'_>>) -> Self {
+    fn of(
+        response: Response,
+        running: usize,
+        chosen: Option<&Chosen<'_>>,
+        would_join: &dyn Fn(Option<&Reached>) -> bool,
+    ) -> Self {
         match response {
             Response::Failed(error) => Self::NotExamined(error),
             Response::Early(Early::NoData) => Self::Empty,
@@ -231,6 +287,7 @@ impl State {
             {
                 Self::Recovered {
                     cluster_id: starting.cluster_id,
+                    is_joinable: would_join(None),
                 }
             }
             Response::Early(Early::HasLog(starting)) => Self::Old(Old {
@@ -238,11 +295,18 @@ impl State {
                 end: (0, starting.last_index),
                 ..Old::default()
             }),
-            Response::Running(reached) => Self::of_running(&reached, running, chosen),
+            Response::Running(reached) => {
+                Self::of_running(&reached, running, chosen, would_join(Some(&reached)))
+            }
         }
     }
 
-    fn of_running(reached: &Reached, running: usize, chosen: Option<&Chosen<'_>>) -> Self {
+    fn of_running(
+        reached: &Reached,
+        running: usize,
+        chosen: Option<&Chosen<'_>>,
+        is_joinable: bool,
+    ) -> Self {
         let cluster_id = reached.cluster_id;
         let is_awaited = reached
             .listed
@@ -250,9 +314,10 @@ impl State {
             .is_some_and(|own| own.client_urls.is_empty());
         let voters = reached.members.iter().filter(|it| !it.is_learner).count();
         match &reached.history {
-            Some(history) if history.origin == Origin::Restored && is_awaited => {
-                Self::Recovered { cluster_id }
-            }
+            Some(history) if history.origin == Origin::Restored && is_awaited => Self::Recovered {
+                cluster_id,
+                is_joinable,
+            },
             Some(history) => Self::Old(Old {
                 has_quorum: history.is_current,
                 cluster_id: Some(cluster_id),
@@ -282,7 +347,7 @@ impl fmt::Display for State {
             Self::NotExamined(error) => write!(f, "not examined: {error}"),
             Self::Starting => f.write_str("starting"),
             Self::Empty => f.write_str("running, empty"),
-            Self::Recovered { cluster_id } => {
+            Self::Recovered { cluster_id, .. } => {
                 write!(f, "running, recovered as cluster {cluster_id:x}")
             }
             Self::Old(Old {

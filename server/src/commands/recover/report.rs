@@ -130,9 +130,15 @@ impl<'a> Report<'a> {
             format!("Use {}.", chosen.describe()),
             "Writes that none of these sources has are lost.".to_owned(),
         ];
+        plan.extend(chosen.cluster_id().map(|id| {
+            format!(
+                "The data is from cluster {id:x}, and ends at about revision {}.",
+                chosen.highest_revision()
+            )
+        }));
         plan.extend(chosen.notes());
         plan.push(format!(
-            "Create a new cluster of {members}, with the {engine} engine on this member."
+            "Create a new cluster with the voters {members}, with the {engine} engine on this member."
         ));
         let highest = self.survey.highest_revision();
         plan.push(format!("Continue above revision {highest}, and compact the history, so that clients resynchronize."));
@@ -149,25 +155,32 @@ impl<'a> Report<'a> {
                 .iter()
                 .any(|(_, new)| new.iter().any(|url| urls.contains(url)))
         };
-        let voters = chosen
-            .members()
+        let old = chosen.members().or(self.survey.own_members());
+        let old_voters: Vec<_> = old
             .into_iter()
-            .chain(self.survey.own_members())
-            .flat_map(Cluster::voters);
-        let configured = self.config.initial_cluster.iter().map(|(_, urls)| urls);
-        let drops_members = voters
+            .flat_map(Cluster::voters)
             .map(|it| &it.peer_urls)
-            .chain(configured)
+            .collect();
+        let configured = self.config.initial_cluster.iter().map(|(_, urls)| urls);
+        let drops_members = (old_voters.iter().copied().chain(configured))
             .any(|urls| !is_listed(urls))
             || self.config.join.is_some() && members.len() == 1;
-        if drops_members {
-            plan.push("Warning: the old cluster has members that the new one lacks. If they return, both clusters can serve.".to_owned());
+        // Only majorities of the same voters always overlap.
+        let has_other_voters = match old {
+            Some(_) => {
+                old_voters.len() != members.len() || !old_voters.iter().all(|urls| is_listed(urls))
+            }
+            None => drops_members,
+        };
+        if has_other_voters {
+            plan.push("Warning: the old cluster had other voters. If they return, both clusters can serve.".to_owned());
         }
 
         let comparison = if self.survey.is_deliberate() {
             "Apply this plan on this member only."
         } else {
-            "Print a plan on each that has data, and apply only the one with the highest term, then index."
+            "Print a plan on each that has data, and apply only the one with the highest term, then index. \
+             If their clusters differ, an earlier recovery has left one out: take the one with the highest revision."
         };
         let mut first = Vec::new();
         let names = |test: fn(&State) -> bool| {

@@ -106,6 +106,22 @@ impl Repair<'_> {
         }
     }
 
+    /// Asks the peers once, and acts only if a restored cluster awaits this empty member.
+    pub(crate) fn join_restored(
+        &self,
+        network: &dyn Network,
+        waited: Duration,
+    ) -> Result<Option<Recovered>, StartError> {
+        let Some(mut case) = self.examine(None, 0)? else {
+            return Ok(None);
+        };
+        let survey = self.survey(&case, network, waited);
+        match decide(&survey.evidence) {
+            plan @ Plan::Join(_) => Ok(self.execute(plan, &mut case, &survey, network)?.ok()),
+            _ => Ok(None),
+        }
+    }
+
     /// Reads the archive, or restores from it once it has been read. Returns whether the files were restored.
     fn use_archive(&self, case: &mut Case) -> bool {
         let outcome = match case.archive.take() {

@@ -93,9 +93,12 @@ fn start_recovered(group: &mut Group, seat: usize) {
     group.start(seat, &all(group), "new");
     wait_for("the recovered member to listen", || {
         let address = (group.seats[seat].address, crate::harness::PEER_PORT);
-        varve_testkit::HttpRequest::get("/members")
+        let response = varve_testkit::HttpRequest::get("/members")
             .send(address)
-            .ok()
+            .ok()?;
+        // With --auto-rejoin, it first waits for its peers.
+        let is_waiting = || group.seats[seat].output().contains("waiting for its peers");
+        (response.status() == 200 || is_waiting()).then_some(())
     });
 }
 
@@ -257,12 +260,20 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
     refuses(&group, 0, &[], "may only be unmounted");
     std::fs::rename(&hidden, snap(&group)).unwrap();
 
+    std::fs::rename(&wal, &hidden).unwrap();
+    refuses(&group, 0, &[], "has a database, but no WAL");
+    std::fs::rename(&hidden, &wal).unwrap();
     let part = snap(&group);
     assert!(
         plan(&group, 0, &["--use", text(&part)], 0).contains(&format!("Use {}", part.display()))
     );
     assert!(flip(&wal) > 0);
-    assert!(recover(&mut group, &[text(&wal)]).contains("WAL: corrupt"));
+    let planned = plan(&group, 0, &[text(&wal)], 0);
+    assert!(planned.contains("WAL: corrupt"), "{planned}");
+    apply(&planned, 0);
+    // etcd would bootstrap over the database, and delete the old WAL.
+    assert!(wal.join("0000000000000000-0000000000000000.wal").is_file());
+    start_from(&mut group, 0);
     assert_eq!(value(&group, 0, "account"), VALUE);
     assert!(
         wal.join("before-recovery-1/0000000000000000-0000000000000000.wal")
@@ -419,4 +430,48 @@ fn a_peer_that_is_starting_may_be_the_recovered_member() {
     });
     refuses(&group, 0, &[], "is starting. Run this command again");
     responder.join().unwrap();
+}
+
+#[test]
+fn members_with_join_form_the_recovered_cluster_without_its_learner() {
+    let mut group = cluster(3, false, &[]);
+    let learner = group.add_seat(binary());
+    let urls = format!("--peer-urls={}", group.seats[learner].peer_url());
+    group.ctl_at_last(&[0], &["member", "add", "m3", "--learner", &urls]);
+    group.equal_hashes();
+    group.seats[0].stop();
+    for seat in [1, 2] {
+        wipe(&mut group, seat);
+    }
+    let planned = plan(&group, 0, &[], 0);
+    let voters = format!("voters {},", group.initial_cluster(&[0, 1, 2]));
+    assert!(
+        planned.contains(&format!("{voters} with")) && !planned.contains("Warning"),
+        "{planned}"
+    );
+    apply(&planned, 0);
+    start_recovered(&mut group, 0);
+    let join = format!("--join={}", group.seats[0].client_url());
+    group.seats[1].flags = vec![join];
+    group.start(1, &[0, 1, 2], "existing");
+    assert_eq!(value(&group, 1, "account"), VALUE);
+}
+
+#[test]
+fn a_member_is_emptied_only_for_a_cluster_that_it_can_join_and_that_replaces_the_old_one() {
+    let mut group = cluster(5, false, &[]);
+    for seat in all(&group) {
+        group.seats[seat].stop();
+    }
+    apply(&plan(&group, 0, &[], 0), 0);
+    start_recovered(&mut group, 0);
+    // It was the first member of a cluster that has grown since.
+    let alone = format!("--initial-cluster={}", group.initial_cluster(&[1]));
+    refuses(&group, 1, &[&alone], "could create another cluster");
+    let join = plan(&group, 1, &[], 0);
+    for seat in [2, 3, 4] {
+        group.start(seat, &[seat], "existing");
+    }
+    group.wait_healthy(2);
+    assert!(apply(&join, 1).contains("serves with a quorum"));
 }

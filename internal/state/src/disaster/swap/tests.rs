@@ -62,8 +62,9 @@ fn is_replaced(disk: &SimFs, dir: &DataDir) -> bool {
     };
     has(disk, &replaced, &OLD, "old")
         && has(disk, &old_wal, &SEGMENTS, "old")
-        && has(disk, &dir.member(), &NEW_FILES, "new")
-        && fs.read_dir(&dir.member()).unwrap().len() == NEW_FILES.len()
+        && has(disk, &dir.member(), &["snap/db", "archive-origin"], "new")
+        && has(disk, &dir.wal, &["0.wal"], "new")
+        && !fs.exists(&dir.member().join("repair")).unwrap()
         && !fs.exists(&dir.wal.join("1.wal")).unwrap()
 }
 
