@@ -106,9 +106,11 @@ fn a_database_without_a_wal_keeps_the_writes_that_its_archive_lacks() {
     group.flags = flags;
     std::fs::remove_dir_all(wal(&group, 0)).unwrap();
     let command = advised(&mut group, 0, Remedy::Recover);
+    let refusal = run(&group, &command, 1);
+    let (_, both) = refusal.split_once("To go without it, pass ").unwrap();
     // Only the WAL could have shown that the database continues the archive.
     let own = quote(&group.seats[0].data_dir);
-    let refusal = run(&group, &command, 1);
+    let refusal = run(&group, &format!("{command} {both}"), 1);
     assert!(
         refusal.contains(&format!("To choose, pass --use {own}")),
         "{refusal}"
