@@ -1,7 +1,6 @@
 //! Three disasters in a row, each recovered with the commands that `varve recover` prints. See `README.md`.
 
 mod archive;
-mod campaign;
 mod checks;
 mod cluster;
 mod ledger;
@@ -16,7 +15,6 @@ use std::path::Path;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-pub(crate) use self::campaign::run_all;
 use self::checks::Watches;
 use self::cluster::{Cluster, MEMBERS};
 use self::ledger::Ledger;

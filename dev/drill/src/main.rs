@@ -12,6 +12,7 @@ mod campaign;
 mod clients;
 mod compare;
 mod disaster;
+mod disaster_campaign;
 mod disk;
 mod exec;
 mod files;
@@ -195,7 +196,7 @@ fn run_disasters(options: &Options) -> Result<ExitCode> {
     }
     let (server, output) = (find_server(options)?, std::path::absolute(&options.output)?);
     sandbox::check_prerequisites()?;
-    conclude(disaster::run_all(
+    conclude(disaster_campaign::run_all(
         &plans,
         &server,
         &output,

@@ -101,3 +101,12 @@ pub(crate) fn run(command: &mut Command) -> Result<String> {
     );
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }
+
+/// The number that follows `label` in a program's output.
+pub(crate) fn number_after(text: &str, label: &str, radix: u32) -> Option<u64> {
+    let mut words = text
+        .split_once(label)?
+        .1
+        .split(|c: char| !c.is_digit(radix));
+    u64::from_str_radix(words.next()?, radix).ok()
+}

@@ -9,10 +9,9 @@ use anyhow::{Context, Result, ensure};
 use super::Check;
 use super::cluster::{Cluster, DEADLINE, MEMBERS};
 use super::ledger::Ledger;
-use super::operator::number_after;
 use super::plan::ArchiveFate;
 use crate::files;
-use crate::programs::run;
+use crate::programs::{number_after, run};
 
 pub(super) fn url(dir: &Path) -> String {
     format!("file://{}", dir.display())

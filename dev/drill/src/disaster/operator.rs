@@ -15,19 +15,19 @@ use super::ledger::Position;
 use super::plan::{Bug, Disaster, Fate, FileOperation};
 use super::stage::Sources;
 use super::{Check, archive};
-use crate::programs::run;
+use crate::programs::{number_after, run};
 
 /// How often a run has reached the cases that depend on more than its plan.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Tally {
     /// Applies that were killed before their end.
-    pub(super) kills: u32,
+    pub(crate) kills: u32,
     /// Stops after which the operator passed `--use`.
-    pub(super) choices: u32,
+    pub(crate) choices: u32,
     /// Recoveries that lack acknowledged changes.
-    pub(super) lossy: u32,
+    pub(crate) lossy: u32,
     /// Results of the older commands that those were compared with.
-    pub(super) comparisons: u32,
+    pub(crate) comparisons: u32,
 }
 
 #[derive(Debug)]
@@ -47,14 +47,6 @@ pub(super) struct Recovery {
     pub(super) cluster_id: u64,
     /// The sources that the command let the operator leave out, as paths in [`Sources`].
     pub(super) left_out: Vec<PathBuf>,
-}
-
-pub(super) fn number_after(text: &str, label: &str, radix: u32) -> Option<u64> {
-    let mut words = text
-        .split_once(label)?
-        .1
-        .split(|c: char| !c.is_digit(radix));
-    u64::from_str_radix(words.next()?, radix).ok()
 }
 
 fn next_command(output: &str) -> Option<Vec<String>> {

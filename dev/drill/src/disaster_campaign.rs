@@ -8,8 +8,8 @@ use std::time::Instant;
 use anyhow::Result;
 use parking_lot::Mutex;
 
-use super::Plan;
 use crate::campaign::Totals;
+use crate::disaster::Plan;
 use crate::programs::Server;
 use crate::{files, sandbox};
 
