@@ -100,11 +100,15 @@ class Host(Shell):
     def stop_for_recovery(self) -> None:
         self.follow(*RECOVERY)
 
-    def recover_stopped(self, arguments: str = "") -> None:
-        """Prints a plan, applies it if it changes anything, and starts the member."""
-        plan = self.run(f"{block(*RECOVERY, 1).rstrip()} {arguments}")
+    def apply_and_start(self, plan: str) -> None:
         self.run(plan.partition("Next command: ")[2])
         self.follow(*RECOVERY, 2)
+
+    def recover_stopped(self, arguments: str = "") -> None:
+        self.apply_and_start(self.run(f"{block(*RECOVERY, 1).rstrip()} {arguments}"))
+
+    def join_recovered(self) -> None:
+        self.apply_and_start(self.follow(*RECOVERY, 3))
 
     def recover(self, arguments: str = "") -> None:
         """Follows the guide on a single member."""

@@ -99,10 +99,12 @@ class Cluster(unittest.TestCase):
             for host in self.hosts.values():
                 host.stop_for_recovery()
             for name in lost:
-                self.hosts[name].run("rm -r /var/lib/varve/default")
+                # A new disk belongs to root.
+                self.hosts[name].run("rm -r /var/lib/varve/default; mkdir -p /var/lib/varve/default/lost+found")
+            self.hosts["b"].fails("varve recover --service --follow", "no recovered member responds")
             first.recover_stopped(arguments)
             first.wait("journalctl _PID=$(systemctl show varve -P MainPID) | grep -q 'waiting for its peers'")
             for name in "bc":
-                self.hosts[name].recover_stopped()
+                self.hosts[name].join_recovered()
             create(added)
             first.wait(f'[ "$({names})" = "colors {added}" ]')

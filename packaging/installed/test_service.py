@@ -100,7 +100,8 @@ class Service(unittest.TestCase):
         host.install()
         host.run("systemctl enable --now varve; varvectl put key a; mkdir -p /data /wal/lost+found")
         host.run("varvectl snapshot save /data/a.db; systemctl stop varve")
-        host.append(SETTINGS, "ETCD_DATA_DIR=/data", "ETCD_WAL_DIR=/wal")
+        host.append(SETTINGS, "ETCD_DATA_DIR=/data", "ETCD_WAL_DIR=/link")
+        host.run("ln -s /wal/missing /link")
         host.append("/etc/fstab", "/missing /lost nosuchfs noauto")
         host.drop_in("varve", "lost", "[Unit]\nRequiresMountsFor=/lost")
         for cause in ("/lost is not mounted", "/data does not belong"):
@@ -109,6 +110,8 @@ class Service(unittest.TestCase):
             host.run(f"{refusal.partition('run: ')[2]}; rm -f /etc/systemd/system/varve.service.d/lost.conf")
         host.recover("/data/a.db")
         self.assertEqual(host.get("key"), "a")
+        host.run("systemctl stop varve; rm -r /wal/missing; mkdir /wal/missing")
+        host.recover("--use /data")
         # The defaults would select the old directory.
         host.run("dpkg --purge varve")
         host.install()

@@ -110,10 +110,15 @@ fn recover(args: &Args) -> Result<(), Failure> {
     let chosen = survey.choose();
     let peers = Peers::ask(&config, &survey, chosen.as_ref().ok())?;
     let mut report = Report::new(args, &config, &survey, &peers, swap.next_name()?);
-    let plan = match (
-        peers.verdict(&survey, chosen.as_ref().ok(), request.is_deliberate()),
-        chosen,
-    ) {
+    let verdict = match peers.verdict(&survey, chosen.as_ref().ok(), request.is_deliberate()) {
+        Verdict::Recover if args.follow => Verdict::Stop(
+            "no recovered member responds. Start it, check its log, and run this command again. Do not start this member before".to_owned(),
+        ),
+        // The apply gives the service its new disks.
+        Verdict::Start(peer) if survey.sources[0].is_empty() && service::lacks_directories(args, &request.dir)? => Verdict::Join(peer),
+        verdict => verdict,
+    };
+    let plan = match (verdict, chosen) {
         (Verdict::Stop(reason), _) | (Verdict::Recover, Err(reason)) => Err(reason),
         (Verdict::Start(url), _) if args.apply.is_none() => {
             print(&report.start_only(&url));

@@ -46,6 +46,9 @@ pub(in crate::commands) struct Args {
     /// Create a cluster of this member alone. Old members can still serve beside it
     #[arg(long)]
     pub(super) alone: bool,
+    /// Only prepare this member to join one that has been recovered, and fail unless that one responds
+    #[arg(long, conflicts_with_all = ["only", "to_time", "to_revision", "timeline", "alone", "bump_revision", "sources"])]
+    pub(super) follow: bool,
     /// Continue at the sources' highest revision plus this [default: the Unix time in microseconds, if that is higher]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i64).range(1..))]
     pub(super) bump_revision: Option<i64>,
@@ -129,6 +132,7 @@ impl Args {
             "varve" => "--service".to_owned(),
             _ => format!("--service={unit}"),
         }));
+        words.extend(self.follow.then(|| "--follow".to_owned()));
         words.extend(self.alone.then(|| "--alone".to_owned()));
         let values = [
             ("--to-time", self.to_time.map(format_time)),

@@ -201,8 +201,8 @@ impl<'a> Report<'a> {
         self.later_steps = vec![self.start()];
         if members.len() > 1 {
             let recover = match self.args.service {
-                Some(_) => "`sudo varve recover --service`",
-                None => "`varve recover` with its own settings",
+                Some(_) => "`sudo varve recover --service --follow`",
+                None => "`varve recover --follow` with its own settings",
             };
             let wait = if self.config.auto_rejoin {
                 "all of them"
@@ -210,7 +210,7 @@ impl<'a> Report<'a> {
                 "a majority"
             };
             self.later_steps.push(format!(
-                "On each other member, run {recover} and follow its plan, which moves any old data aside, before you start it. Old members would form the old cluster again. The new one needs {wait} to start."
+                "On each other member, run {recover} before you start it. Its plan moves any old data aside. Old members would form the old cluster again. The new one needs {wait} to start."
             ));
         }
         if drops_members {

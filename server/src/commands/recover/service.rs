@@ -277,16 +277,36 @@ pub(super) fn check_stopped(args: &Args) -> Result<(), Failure> {
     }
 }
 
+/// The targets of the member's directories that are missing or empty.
+fn unused_directories(dir: &DataDir) -> impl Iterator<Item = PathBuf> {
+    let unused = directories(dir).into_iter().filter(|path| !is_used(path));
+    unused.filter_map(|path| spellings(&path).last())
+}
+
+/// Whether the service could not create its files without [`create_directories`].
+pub(super) fn lacks_directories(args: &Args, dir: &DataDir) -> Result<bool, Failure> {
+    let Some((uid, _)) = args.service.as_deref().map(owner).transpose()?.flatten() else {
+        return Ok(false);
+    };
+    let is_its_own = |path: &Path| {
+        let nearest = path.ancestors().find_map(|level| level.metadata().ok());
+        nearest.is_some_and(|found| found.uid() == uid)
+    };
+    // The member does not create the target of a link.
+    let has_broken_link = |path: &PathBuf| {
+        path.ancestors()
+            .any(|level| level.is_symlink() && !level.exists())
+    };
+    Ok(directories(dir).iter().any(has_broken_link)
+        || unused_directories(dir).any(|path| !is_its_own(&path)))
+}
+
 /// Gives the service's user each of the member's directories that is missing or empty. After a lost disk, they are root's.
 pub(super) fn create_directories(args: &Args, dir: &DataDir) -> Result<(), Failure> {
     let Some((uid, gid)) = args.service.as_deref().map(owner).transpose()?.flatten() else {
         return Ok(());
     };
-    for path in directories(dir)
-        .iter()
-        .filter(|path| !is_used(path))
-        .map(|path| absolute(path))
-    {
+    for path in unused_directories(dir) {
         let missing: Vec<_> = path
             .ancestors()
             .skip(1)

@@ -192,10 +192,11 @@ fn the_peers_decide_whether_and_where_to_recover() {
 
     group.seats[1].stop();
     apply(&plan(&group, 1, &[], 0), 0);
+    refuses(&group, 0, &["--follow"], "no recovered member responds");
     start_recovered(&mut group, 1);
     assert!(apply(&stale, 1).contains("already been recovered"));
     assert!(plan(&group, 2, &[], 0).contains("needs no change"));
-    let join = plan(&group, 0, &[], 0);
+    let join = plan(&group, 0, &["--follow"], 0);
     assert!(join.contains("Empty this member"), "{join}");
     apply(&join, 0);
     assert!(

@@ -348,7 +348,15 @@ fn a_snapshot_is_rolled_forward_with_the_wal() {
             std::fs::write(database(&group), vec![0; len]).unwrap();
             if len == NEW_BYTES {
                 let repair = advised(&mut group, 0, Remedy::Repair);
-                next(&run(&group, &repair, 1), remedy).unwrap()
+                // The repair does not know the member's archive, so it leaves the settings to the operator.
+                let refusal = run(&group, &repair, 1);
+                assert!(
+                    refusal.contains("run varve recover with this member's settings"),
+                    "{refusal}"
+                );
+                assert_eq!(next(&refusal, remedy), None);
+                let flags = restore_flags(&group, &group.seats[0].data_dir);
+                format!("varve recover {flags} --wal-dir {}", quote(&wal(&group, 0)))
             } else {
                 advised(&mut group, 0, remedy)
             }

@@ -2,7 +2,6 @@
 
 use varve_machine::EngineKind;
 use varve_machine::StartError;
-use varve_raftnode::membership::Cluster;
 
 use super::difference::has_more;
 use super::rebuild::{Base, Failure};
@@ -14,7 +13,6 @@ use crate::directory::evidence::{
 };
 use crate::directory::plan;
 use crate::directory::read_only::ReadOnlyFs;
-use crate::directory::shell;
 
 /// Where the member's data should come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,35 +45,6 @@ pub struct Plan {
 
 const NOT_A_DATABASE: &str = "this command replaces only a database, and needs an intact WAL. Check --data-dir and \
     --wal-dir. Otherwise start the member: it recovers, or prints the next step";
-
-/// The command that recovers a member without peers or an archive, whose files have its name and URLs.
-fn recover_alone(member: &Subject, found: &Examination) -> Option<String> {
-    // The Raft snapshot of a restore has no names, but its first entries do.
-    let logged = found
-        .scan
-        .members_after(Cluster::new(0, 0), 0..found.commit);
-    let lists = [found.members(), logged];
-    let own = lists
-        .iter()
-        .filter_map(|list| list.member(found.member_id()?))
-        .find(|own| !own.name.is_empty())?;
-    let word = |text: &str| (!text.is_empty()).then(|| shell::word(text.as_bytes()));
-    let flags = shell::flags([
-        ("data-dir", Some(shell::path(&member.data_dir))),
-        ("wal-dir", member.wal_dir.as_deref().map(shell::path)),
-        ("name", word(&own.name)),
-        (
-            "initial-advertise-peer-urls",
-            word(&own.peer_urls.join(",")),
-        ),
-        (
-            "initial-cluster-token",
-            member.token.as_deref().and_then(word),
-        ),
-        ("backend", word(&member.engine)),
-    ]);
-    Some(format!("varve recover {flags}"))
-}
 
 impl Files {
     /// Reads the whole directory and plans its repair from `source`, or else from the safest one. Changes nothing.
@@ -115,7 +84,7 @@ impl Files {
                     is_unusable = !matches!(error, StartError::Unrecovered { .. })
                         && (error.is_database_damage() || error.is_log_damage());
                     advice = match error.next_step() {
-                        Some(next) => self.advise(next, &found, flags),
+                        Some(next) => self.advise(next, flags),
                         None => "no repair of the files helps".to_owned(),
                     };
                     problem = Some(error.to_string());
@@ -135,20 +104,15 @@ impl Files {
         })
     }
 
-    fn advise(&self, advice: Advice, found: &Examination, flags: Option<&Subject>) -> String {
+    fn advise(&self, advice: Advice, flags: Option<&Subject>) -> String {
         let mut member = Subject {
             engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
             config_file: flags.and_then(|it| it.config_file.as_deref().map(advice::absolute)),
             ..advice::subject(&self.dir, flags.and_then(|it| it.token.as_deref()))
         };
-        member.recover = match &member.config_file {
-            Some(file) => advice::recover_with_file(file),
-            None if advice == advice::WAL_IS_TOO_SHORT => {
-                recover_alone(&member, found).unwrap_or_default()
-            }
-            // A command without the member's archive and peers could choose older data.
-            None => String::new(),
-        };
+        // A command without the member's archive and peers could choose older data.
+        let recover = member.config_file.as_deref().map(advice::recover_with_file);
+        member.recover = recover.unwrap_or_default();
         advice.for_member(&member)
     }
 
@@ -184,7 +148,7 @@ impl Files {
                 (Some(_), EngineKind::Btree) if local.log == Log::Intact => {
                     ReadOnlyFs::strictly(&self.fs, |fs| check_received(fs, &found.database.path()))?
                         .err()
-                        .map(|_| self.advise(advice::BROKEN_FILES, found, flags))
+                        .map(|_| self.advise(advice::BROKEN_FILES, flags))
                         .map(|advice| format!("the database's pages are broken. {advice}"))
                 }
                 _ => Some(
@@ -208,7 +172,7 @@ impl Files {
                 } else {
                     advice::WAL_IS_TOO_SHORT
                 };
-                format!("{reason}. {}", self.advise(advice, found, flags))
+                format!("{reason}. {}", self.advise(advice, flags))
             }),
             Source::Peers => None,
         };
