@@ -3,6 +3,7 @@
 mod archive;
 mod checks;
 mod cluster;
+mod contents;
 mod ledger;
 mod old_commands;
 mod operator;

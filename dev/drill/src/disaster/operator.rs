@@ -9,8 +9,8 @@ use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 use varve_testkit::{Process, Signal};
 
-use super::checks::Contents;
 use super::cluster::{Cluster, DEADLINE, NAMES};
+use super::contents::Contents;
 use super::ledger::Position;
 use super::plan::{Bug, Disaster, Fate, FileOperation};
 use super::stage::Sources;
