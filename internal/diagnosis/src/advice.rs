@@ -127,6 +127,7 @@ advice! {
     "Recover a cluster" {
         RECOVER => Recover: say!(if_unmounted), "If its cluster has other members, start them first. Once they have a quorum, \
             remove this member (varvectl member remove), and start it with --join. Otherwise, ", say!(recover);
+        RECOVER_SOLE => Recover: say!(if_unmounted), "Otherwise, since there is no other member, ", say!(recover);
         AWAIT_QUORUM => Recover: say!(if_unmounted),
             "The other members have no quorum: keep the data directory, start them, and then start this member again. \
             If they are lost or are all learners, stop this member, ", say!(recover);

@@ -154,7 +154,7 @@ fn each_trouble_is_found() {
             scrape(
                 a,
                 "varve_archive_behind_seconds 1\nvarve_archive_foreign_histories 1",
-            )
+            );
         },
         &["Member m1: archive also has another cluster's history"],
     );

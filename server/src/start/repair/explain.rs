@@ -73,7 +73,7 @@ impl Case {
                     _ if is_forced && !is_alone => advice::RECOVER,
                     _ if !self.flags.auto_repair => advice::REPAIR_IS_OFF,
                     _ if is_alone && wal_may_suffice => advice::SOLE_WAL_MAY_SUFFICE,
-                    _ if is_alone => advice::RECOVER,
+                    _ if is_alone => advice::RECOVER_SOLE,
                     _ if is_disputed && partner.is_some() => advice::DONOR_DIFFERS_OF_TWO,
                     _ if is_disputed => by_quorum(advice::DONOR_DIFFERS),
                     advice::AWAIT_QUORUM if wal_may_suffice => advice::WAL_MAY_SUFFICE,
@@ -84,6 +84,8 @@ impl Case {
                 problem,
                 match by_quorum(advice::REJOIN) {
                     _ if is_fresh => advice::RESTORE_AGAIN,
+                    _ if is_alone && local.database == Db::Intact => advice::RECOVER_SOLE,
+                    // With both files damaged, members may have joined that neither lists.
                     _ if is_alone || is_forced => advice::RECOVER,
                     _ if self.can_continue_alone()
                         && partner.is_none()

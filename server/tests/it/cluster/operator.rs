@@ -177,7 +177,9 @@ fn a_corrupt_database_that_is_ahead_of_its_wal_is_kept() {
         std::fs::rename(&short, &wal).unwrap();
         let output = failed_start(&mut group, 0);
         assert!(
-            output.contains("the WAL ends before entries") && !output.contains("member remove"),
+            output.contains("the WAL ends before entries")
+                && output.contains("If its cluster has other members")
+                && output.contains("varve recover --"),
             "{engine}: {output}"
         );
         assert!(!group.seats[0].data_dir.join("member/corrupt/1").exists());
@@ -191,7 +193,11 @@ fn a_finding_that_the_next_start_cannot_confirm_is_dropped() {
     restore(&mut group, 0, &backup);
     group.restart(0);
     stop_and_corrupt(&mut group, 0);
-    assert!(failed_start(&mut group, 0).contains("no source for the database"));
+    let output = failed_start(&mut group, 0);
+    assert!(
+        output.contains("no source for the database") && !output.contains("member remove"),
+        "{output}"
+    );
     // The same bytes read correctly again.
     alter(&database(&group, 0), "balance=1100", VALUE);
     group.restart(0);
