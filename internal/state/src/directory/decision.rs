@@ -262,7 +262,7 @@ impl Evidence {
         let asks_first = self.flags.auto_rejoin && !self.peers.is_empty() && !is_unfinished;
         match self.progress.archive {
             // The restored peer has newer data than the archive can have.
-            _ if matches!(plan, Plan::Join(_)) => plan,
+            _ if matches!(plan, Plan::Join(_)) && !is_unfinished => plan,
             _ if asks_first && plan != Plan::Start => plan,
             Archived::Unread => Plan::ReadArchive,
             Archived::Own if self.peers.is_empty() && self.flags.restores_archive => {
