@@ -278,7 +278,8 @@ fn a_dial_that_times_out_keeps_its_cause() {
     let silent = TcpListener::bind((loopback_address(), 0)).unwrap();
     let advertised = format!("http://{}", silent.local_addr().unwrap());
     let server = start(builder().flag("advertise-client-urls", advertised));
-    let run = Ctl::at(&endpoint(&server)).run(&["doctor", "--command-timeout=6s"]);
+    let run =
+        Ctl::at(&endpoint(&server)).run(&["doctor", "--dial-timeout=2s", "--command-timeout=6s"]);
     assert!(
         run.out.contains("timed out during the HTTP/2 handshake"),
         "{run:?}"

@@ -234,7 +234,9 @@ fn a_member_that_follows_the_advice_to_recover_keeps_tls() {
     });
     failed.wait(TIMEOUT).unwrap();
     // The member's paths are relative, and the operator is in another directory.
-    let line = format!(r#"{recover} > plan && eval "$(sed -n 's/^Next command: //p' plan)""#);
+    // `--use` confirms that the WAL is lost.
+    let line =
+        format!(r#"{recover} --use a.etcd > plan && eval "$(sed -n 's/^Next command: //p' plan)""#);
     let (varve, rest) = (program("varve"), std::env::var("PATH").unwrap());
     let path = format!("{}:{rest}", varve.parent().unwrap().display());
     let mut shell = Command::new("sh");
