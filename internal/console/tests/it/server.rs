@@ -11,8 +11,10 @@ pub(crate) struct Server {
 }
 
 impl Server {
+    /// Starts a member that considers no request slow, so that its pages do not depend on the machine's load.
     pub(crate) async fn start() -> Self {
-        Self::launch(varve_server::Server::builder(), None).await
+        let builder = varve_server::Server::builder().flag("warning-unary-request-duration", "1h");
+        Self::launch(builder, None).await
     }
 
     /// Starts a member that has an audit log and considers every request slow.
