@@ -167,6 +167,12 @@ impl Client {
         self.calls.unreachable()
     }
 
+    /// The error of each endpoint's last dial, if all of them failed.
+    #[doc(hidden)]
+    pub fn dial_errors(&self) -> Option<Vec<Arc<std::io::Error>>> {
+        self.calls.dial_errors()
+    }
+
     /// Replaces the endpoints.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ pub mod fuzzing;
 mod hello;
 mod own;
 mod pem;
+mod refusal;
 mod sessions;
 mod settings;
 mod sides;
@@ -33,6 +34,8 @@ pub use error::TlsError;
 pub use files::read_certificates;
 pub use own::self_signed;
 pub use pem::PemBlock;
+#[doc(hidden)]
+pub use refusal::Refusal;
 pub use settings::TlsFiles;
 pub use sides::{ClientTls, ServerTls};
 pub use suites::{CipherSuite, TlsVersion};

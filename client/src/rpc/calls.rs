@@ -314,6 +314,14 @@ impl Calls {
         noted.or_else(|| self.links.rejected())
     }
 
+    pub(crate) fn dial_errors(&self) -> Option<Vec<Arc<std::io::Error>>> {
+        self.links
+            .all()
+            .iter()
+            .map(|link| link.dial_error())
+            .collect()
+    }
+
     /// Whether a learner rejected a call that another endpoint may serve.
     pub(crate) fn skips_learner(&self, status: &Status) -> bool {
         status.message == LEARNER && self.links.all().len() > 1

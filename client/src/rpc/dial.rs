@@ -46,6 +46,13 @@ fn keepalive(config: &Config) -> Option<Keepalive> {
     })
 }
 
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the server closed the connection before the HTTP/2 handshake: {0}; check whether it requires TLS or a client \
+     certificate"
+)]
+struct Closed(#[source] io::Error);
+
 /// Makes connections the way the configuration says.
 #[derive(Debug)]
 pub(crate) struct Dialer {
@@ -131,13 +138,8 @@ impl Dialer {
     {
         let handshake = Box::pin(async {
             // With TLS 1.3, a server's alert about the client certificate arrives only now.
-            Connection::start(stream, self.keepalive).await.map_err(|cause| {
-                let text = format!(
-                    "the server closed the connection before the HTTP/2 handshake: {cause}; check whether it \
-                     requires TLS or a client certificate"
-                );
-                io::Error::new(io::ErrorKind::ConnectionReset, text)
-            })
+            let started = Connection::start(stream, self.keepalive).await;
+            started.map_err(|cause| io::Error::new(io::ErrorKind::ConnectionReset, Closed(cause)))
         });
         deadline.limit("the HTTP/2 handshake", handshake).await
     }

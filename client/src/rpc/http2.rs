@@ -8,6 +8,7 @@ mod inbox;
 mod incoming;
 mod task;
 
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -31,7 +32,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Speaks HTTP/2 on a stream, and waits until the other side does so, too. An error says why the connection ended first.
-    pub(crate) async fn start<S>(stream: S, keepalive: Option<Keepalive>) -> Result<Self, String>
+    pub(crate) async fn start<S>(stream: S, keepalive: Option<Keepalive>) -> io::Result<Self>
     where
         S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
     {
@@ -43,7 +44,7 @@ impl Connection {
         let (greeted, greeting) = oneshot::channel();
         tokio::spawn(Task::new(stream, inbox, keepalive, greeted));
         let greeting = greeting.await;
-        greeting.map_err(|_| "the connection task has exited")??;
+        greeting.map_err(|_| io::Error::other("the connection task has exited"))??;
         Ok(connection)
     }
 

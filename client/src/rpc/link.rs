@@ -1,6 +1,6 @@
 //! One endpoint and the connection to it.
-use std::io::ErrorKind;
-use std::sync::{Mutex, PoisonError};
+use std::io::{self, ErrorKind};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use varve_wire::hpack::Block;
@@ -36,8 +36,17 @@ struct Rest {
     since: Instant,
     length: Duration,
     failure: Failure,
+    cause: Arc<io::Error>,
+}
+
+impl Rest {
     /// Whether a server accepted the connection, and the handshake failed.
-    is_handshake: bool,
+    fn is_handshake(&self) -> bool {
+        matches!(
+            self.cause.kind(),
+            ErrorKind::InvalidData | ErrorKind::ConnectionReset
+        )
+    }
 }
 
 impl Link {
@@ -76,14 +85,14 @@ impl Link {
     /// The failure of the last dial, if that reached a server.
     pub(crate) fn handshake_failure(&self) -> Option<Failure> {
         let rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
-        let rest = rest.as_ref().filter(|rest| rest.is_handshake)?;
+        let rest = rest.as_ref().filter(|rest| rest.is_handshake())?;
         Some(rest.failure.clone())
     }
 
-    /// Whether the last dial failed.
-    pub(crate) fn has_failed(&self) -> bool {
+    /// The error of the last dial, if that failed.
+    pub(crate) fn dial_error(&self) -> Option<Arc<io::Error>> {
         let rest = self.rest.lock().unwrap_or_else(PoisonError::into_inner);
-        rest.is_some()
+        Some(Arc::clone(&rest.as_ref()?.cause))
     }
 
     pub(crate) fn is_dialing(&self) -> bool {
@@ -140,10 +149,7 @@ impl Link {
                     since: Instant::now(),
                     length: rest.as_ref().map_or(FIRST_REST, doubled),
                     failure: failure.clone(),
-                    is_handshake: matches!(
-                        error.kind(),
-                        ErrorKind::InvalidData | ErrorKind::ConnectionReset
-                    ),
+                    cause: Arc::new(error),
                 });
                 Err(failure)
             }

@@ -117,7 +117,7 @@ impl Links {
 
     /// The failed handshakes, if every other endpoint has failed too or is still being dialed.
     pub(crate) fn rejected(&self) -> Option<Status> {
-        let is_down = |link: &Arc<Link>| link.is_dialing() || link.has_failed();
+        let is_down = |link: &Arc<Link>| link.is_dialing() || link.dial_error().is_some();
         let failure = self.handshake_failures()?;
         self.all().iter().all(is_down).then_some(failure.status)
     }

@@ -2,7 +2,7 @@
 //!
 //! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
 //!
-//! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The crate does no I/O.
+//! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The rules do no I/O.
 //!
 //! Quorum loss is always the first finding, and no finding recommends a step that needs quorum until it is restored.
 //!
@@ -11,8 +11,12 @@
 
 #[doc(hidden)]
 pub mod advice;
+#[doc(hidden)]
+pub mod failure;
 mod metrics;
 pub mod prefixes;
+#[doc(hidden)]
+pub mod probe;
 #[doc(hidden)]
 pub mod remedy;
 pub mod reports;
@@ -28,7 +32,6 @@ pub use rules::{
 };
 #[doc(hidden)]
 pub use rules::{
-    NO_LEADER_SEEN, PROMOTE_STANDBY, Program, check_expiry, checklist, is_auth_rejection,
-    is_misdirected, is_quorum_loss_unproven, is_state_unknown, is_tls_rejection,
-    leads_to_other_cluster, note_quorum, own_urls, query_member, usable_urls, verify_identity,
+    NO_LEADER_SEEN, PROMOTE_STANDBY, Probed, Program, check_expiry, checklist, diagnose_probed,
+    own_urls, usable_urls,
 };

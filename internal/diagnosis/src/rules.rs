@@ -14,17 +14,15 @@ use std::time::Duration;
 
 use varve_proto::etcdserverpb::{AlarmMember, Member, StatusResponse};
 
+use super::failure::{Cause, Failure};
 use super::metrics::Metrics;
 use super::reports::Space;
 use super::units::{size_per_second, time};
 pub use certificates::check_expiry;
 pub use checklist::checklist;
-pub use identity::{Program, is_misdirected, leads_to_other_cluster, verify_identity};
-pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY, is_quorum_loss_unproven};
-pub use reach::{
-    is_auth_rejection, is_state_unknown, is_tls_rejection, note_quorum, own_urls, query_member,
-    usable_urls,
-};
+pub use identity::Program;
+pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY};
+pub use reach::{own_urls, usable_urls};
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]
@@ -55,6 +53,66 @@ impl Examined<'_> {
         #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
         let from_metrics = from_metrics.map(|bytes| bytes as i64);
         from_status.filter(|bytes| *bytes != 0).max(from_metrics)
+    }
+}
+
+/// An [`Examined`] member, with the cause of its failure.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug)]
+pub struct Probed<'a> {
+    pub examined: Examined<'a>,
+    cause: Option<Cause>,
+}
+
+impl<'a> Probed<'a> {
+    pub fn new(
+        member: &'a Member,
+        status: &'a Result<StatusResponse, Failure>,
+        metrics: Option<&'a Metrics>,
+    ) -> Self {
+        let status = status.as_ref();
+        Self {
+            cause: status.err().map(|failure| failure.cause),
+            examined: Examined {
+                member,
+                status: status.map_err(|failure| &*failure.text),
+                metrics,
+            },
+        }
+    }
+
+    fn from_text(members: &[Examined<'a>]) -> Vec<Self> {
+        let probed = members.iter().map(|&examined| Self {
+            examined,
+            cause: examined.status.err().map(Cause::of_text),
+        });
+        probed.collect()
+    }
+
+    pub fn examined(members: &[Self]) -> Vec<Examined<'a>> {
+        members.iter().map(|it| it.examined).collect()
+    }
+
+    /// Like [`lacks_quorum`].
+    pub fn lacks_quorum(members: &[Self]) -> bool {
+        members::lacks_quorum(members)
+    }
+
+    /// Whether the only evidence of quorum loss is unreachable client URLs, as behind a port forward or with failing DNS.
+    pub fn is_quorum_loss_unproven(members: &[Self]) -> bool {
+        members::lacks_quorum(members) && members::leaders(&Self::examined(members)) != [0]
+    }
+
+    fn is_down(&self) -> bool {
+        self.cause.is_some_and(Cause::is_down)
+    }
+}
+
+impl<'a> std::ops::Deref for Probed<'a> {
+    type Target = Examined<'a>;
+
+    fn deref(&self) -> &Examined<'a> {
+        &self.examined
     }
 }
 
@@ -163,17 +221,28 @@ pub fn diagnose_with_space(
     alarms: Option<&[AlarmMember]>,
     space: Option<&Space>,
 ) -> Vec<Finding> {
+    diagnose_probed(&Probed::from_text(members), alarms, space)
+}
+
+/// Like [`diagnose_with_space`], for callers that know why each request failed.
+#[doc(hidden)]
+pub fn diagnose_probed(
+    probed: &[Probed<'_>],
+    alarms: Option<&[AlarmMember]>,
+    space: Option<&Space>,
+) -> Vec<Finding> {
+    let members = &Probed::examined(probed);
     let cluster = Cluster {
-        has_quorum: !lacks_quorum(members),
+        has_quorum: !members::lacks_quorum(probed),
         growth: space.and_then(growth).unwrap_or_default(),
     };
     // The sort is stable, so quorum loss stays ahead of the other bad findings.
-    let mut found = members::availability(members);
+    let mut found = members::availability(probed);
     if let Some(alarms) = alarms {
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
     found.extend(members::forced(members));
-    found.extend(members::diagnose(members, &cluster));
+    found.extend(members::diagnose(probed, &cluster));
     found.extend(identity::programs(members));
     found.extend(members.iter().filter_map(identity::lacks_peers));
     found.extend(replication(members));
@@ -192,7 +261,7 @@ pub fn replication(members: &[Examined<'_>]) -> Vec<Finding> {
 
 /// Whether too many voting members are unreachable, or no reachable member has a leader.
 pub fn lacks_quorum(members: &[Examined<'_>]) -> bool {
-    members::lacks_quorum(members)
+    members::lacks_quorum(&Probed::from_text(members))
 }
 
 /// A note that names the members with too few WAL fsyncs for [`diagnose`] to assess their disks.

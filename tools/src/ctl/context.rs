@@ -79,7 +79,7 @@ impl Context {
             Some(cause) => tell(format_args!("{NO_ENDPOINT}: {cause}"))?,
             None => tell(format_args!("no response: {TIMEOUT_HINT}"))?,
         }
-        Err(Failure::new(Exit::Connection, "context deadline exceeded"))
+        Err(Failure::timed_out(Exit::Connection))
     }
 
     /// Starts a command that runs until it is stopped. Like etcdctl, it fails without a server only if it has to log in
@@ -173,7 +173,7 @@ impl Context {
         report_unreachable(&client)?;
         let members = members.map_err(|error| {
             let text = "failed to fetch endpoints from etcd cluster member list";
-            Failure::new(Exit::Error, format!("{text}: {}", words(&error)))
+            Failure::of_request(&error, format!("{text}: {}", words(&error)))
         })?;
         let members = members.members.into_iter();
         Ok(members.flat_map(|member| member.client_urls).collect())

@@ -3,20 +3,10 @@ use std::fmt::Display;
 use std::io;
 
 use varve_client::{Code, Error, Status};
+use varve_proto::rpc::RpcError;
 
 /// What a shell reports of a program that a closed pipe ended.
 const BROKEN_PIPE: u8 = 128 + 13;
-
-const LOGIN_FAILED: &str = "etcdserver: authentication failed, invalid user ID or password";
-
-/// Parts of the errors that an outage causes.
-const OUTAGES: [&str; 5] = [
-    "deadline exceeded",
-    "request timed out",
-    "no leader",
-    "code = Unavailable",
-    "failed to connect",
-];
 
 /// The advice after a timeout.
 pub(crate) const TIMEOUT_HINT: &str = "a member may be unreachable, or the cluster may have lost quorum, which password \
@@ -41,6 +31,8 @@ pub(crate) struct Failure {
     pub(crate) code: u8,
     /// `None`: everything was said already.
     pub(crate) message: Option<String>,
+    /// The status of the request that failed, if that was the cause.
+    pub(crate) status: Option<Status>,
 }
 
 impl Failure {
@@ -48,7 +40,40 @@ impl Failure {
         Self {
             code: exit as u8,
             message: Some(message.to_string()),
+            status: None,
         }
+    }
+
+    /// A failed request, in other words than the error's own.
+    pub(crate) fn of_request(error: &Error, message: impl Display) -> Self {
+        let status = match error {
+            Error::OutcomeUnknown(cause) => cause.status(),
+            error => error.status(),
+        };
+        Self {
+            status: status.cloned(),
+            ..Self::new(Exit::Error, message)
+        }
+    }
+
+    /// etcdctl's error when a deadline passes.
+    pub(crate) fn timed_out(exit: Exit) -> Self {
+        let status = Status::new(Code::DeadlineExceeded, "context deadline exceeded");
+        Self {
+            code: exit as u8,
+            ..Error::from(status).into()
+        }
+    }
+
+    /// Whether the server returned this error.
+    pub(crate) fn is(&self, error: RpcError) -> bool {
+        self.status
+            .as_ref()
+            .is_some_and(|it| it.message == error.text())
+    }
+
+    pub(crate) fn has_code(&self, code: Code) -> bool {
+        self.status.as_ref().is_some_and(|it| it.code == code)
     }
 
     /// The command line is wrong.
@@ -69,8 +94,7 @@ impl Failure {
 
     /// Whether the cluster was unreachable, had no leader or did not respond in time.
     pub(crate) fn is_outage(&self) -> bool {
-        let message = self.message.as_deref().unwrap_or_default();
-        OUTAGES.iter().any(|text| message.contains(text))
+        self.has_code(Code::DeadlineExceeded) || self.has_code(Code::Unavailable)
     }
 
     /// The reason is on standard error already.
@@ -78,20 +102,19 @@ impl Failure {
         Self {
             code,
             message: None,
+            status: None,
         }
     }
 }
 
 impl From<Error> for Failure {
     fn from(error: Error) -> Self {
-        let text = words(&error);
+        let mut failure = Self::of_request(&error, words(&error));
         // etcdctl logs in before it calls the connection made.
-        let exit = if text == LOGIN_FAILED {
-            Exit::Connection
-        } else {
-            Exit::Error
-        };
-        Self::new(exit, text)
+        if failure.is(RpcError::AuthFailed) {
+            failure.code = Exit::Connection as u8;
+        }
+        failure
     }
 }
 

@@ -10,7 +10,7 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method, TlsPolicy};
-use varve_diagnosis::is_tls_rejection;
+use varve_diagnosis::failure::{Cause, Failure as Failed};
 use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 use varve_rpc::fetch::{FetchError, send_once};
 
@@ -93,9 +93,9 @@ impl Http {
     }
 
     /// Gets `path` from an endpoint without a token.
-    pub(crate) async fn get(&self, endpoint: &str, path: &str) -> Result<Reply, String> {
-        let reply = self.send(endpoint, path, None).await;
-        reply.map_err(|(status, reason)| describe(status, reason))
+    pub(crate) async fn get(&self, endpoint: &str, path: &str) -> Result<Reply, Failed> {
+        let reply = accept(self.fetch(endpoint, path, None).await?);
+        reply.map_err(|(status, reason)| Failed::new(Cause::Unknown, describe(status, reason)))
     }
 
     /// Gets a member's metrics. A URL that serves only gRPC has them as a report, which needs credentials.
@@ -201,29 +201,23 @@ impl Http {
         path: &str,
         token: Option<&str>,
     ) -> Result<Reply, HttpError> {
+        let response = self.fetch(endpoint, path, token).await;
+        accept(response.map_err(|failure| (None, failure.text))?)
+    }
+
+    async fn fetch(
+        &self,
+        endpoint: &str,
+        path: &str,
+        token: Option<&str>,
+    ) -> Result<(StatusCode, Reply), Failed> {
         let exchange = Box::pin(self.exchange(endpoint, path, token));
-        let outcome = tokio::select! {
-            outcome = exchange => outcome,
-            () = tokio::time::sleep(self.timeout) => Err(TIMED_OUT.into()),
-            () = self.unresponsive(endpoint) => Err(TIMED_OUT.into()),
-        };
-        let (status, reply) = outcome.map_err(|error| {
-            let reason = error.to_string();
-            if matches!(error.downcast_ref(), Some(FetchError::Protocol(_))) && !is_tls_rejection(&reason) {
-                (None, format!("{reason}; check whether this URL requires TLS, or serves only gRPC ({HTTP_URLS_FLAG})"))
-            } else { (None, reason) }
-        })?;
-        let reason = match status {
-            StatusCode::OK => return Ok(reply),
-            StatusCode::NOT_FOUND if !reply.body.contains(HTTP_URLS_FLAG) => {
-                "not supported by this server (HTTP 404)".to_owned()
-            }
-            _ => {
-                let body = reply.body.trim_end().chars().take(MAX_REASON_CHARS);
-                text::line(&body.collect::<String>())
-            }
-        };
-        Err((Some(status.as_u16()), reason))
+        let timed_out = || Err(Failed::new(Cause::TimedOut, TIMED_OUT));
+        tokio::select! {
+            outcome = exchange => outcome.map_err(|error| classify(&error)),
+            () = tokio::time::sleep(self.timeout) => timed_out(),
+            () = self.unresponsive(endpoint) => timed_out(),
+        }
     }
 
     /// Resolves when a trivial request times out, which distinguishes a frozen member from a long scan.
@@ -282,6 +276,33 @@ impl Http {
         };
         Ok((response.status(), reply))
     }
+}
+
+fn classify(error: &Error) -> Failed {
+    match (error.downcast_ref(), Cause::of_transport(&**error)) {
+        (Some(FetchError::Connect(cause)), _) => Failed::new(Cause::of_transport(cause), error),
+        (Some(FetchError::Protocol(_)), cause @ Cause::Unknown) => Failed::new(
+            cause,
+            format!(
+                "{error}; check whether this URL requires TLS, or serves only gRPC ({HTTP_URLS_FLAG})"
+            ),
+        ),
+        (_, cause) => Failed::new(cause, error),
+    }
+}
+
+fn accept((status, reply): (StatusCode, Reply)) -> Result<Reply, HttpError> {
+    let reason = match status {
+        StatusCode::OK => return Ok(reply),
+        StatusCode::NOT_FOUND if !reply.body.contains(HTTP_URLS_FLAG) => {
+            "not supported by this server (HTTP 404)".to_owned()
+        }
+        _ => {
+            let body = reply.body.trim_end().chars().take(MAX_REASON_CHARS);
+            text::line(&body.collect::<String>())
+        }
+    };
+    Err((Some(status.as_u16()), reason))
 }
 
 fn scheme(endpoint: &str) -> String {

@@ -70,7 +70,7 @@ pub(super) struct Task<S> {
     alive: Option<KeepaliveTimer>,
     heard: Instant,
     /// Told when the server has said how it wants to be spoken to.
-    greeted: Option<oneshot::Sender<Result<(), String>>>,
+    greeted: Option<oneshot::Sender<io::Result<()>>>,
     /// Why the connection is over, once it is.
     why: String,
 }
@@ -80,7 +80,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Task<S> {
         stream: S,
         inbox: Arc<Inbox>,
         keepalive: Option<Keepalive>,
-        greeted: oneshot::Sender<Result<(), String>>,
+        greeted: oneshot::Sender<io::Result<()>>,
     ) -> Self {
         let options = Options {
             stream_window_bytes: STREAM_WINDOW_BYTES,
@@ -354,6 +354,9 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Task<S> {
         round.unwrap_or_else(|error| {
             tracing::debug!(%error, "the connection to the server failed");
             this.why = error.to_string();
+            if let Some(greeted) = this.greeted.take() {
+                drop(greeted.send(Err(error)));
+            }
             Poll::Ready(())
         })
     }
@@ -363,7 +366,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Future for Task<S> {
 impl<S> Drop for Task<S> {
     fn drop(&mut self) {
         if let Some(greeted) = self.greeted.take() {
-            drop(greeted.send(Err(self.why.clone())));
+            drop(greeted.send(Err(io::Error::other(self.why.clone()))));
         }
         let status = Status::unavailable(format!("error reading from server: {}", self.why));
         self.inbox.close(status.clone());

@@ -423,7 +423,10 @@ async fn whoever_does_not_speak_http2_is_no_server() {
     Connection::start(near, None).await.unwrap_err();
     let (near, far) = duplex(1000);
     drop(far);
-    assert_eq!(Connection::start(near, None).await.unwrap_err(), "EOF");
+    assert_eq!(
+        Connection::start(near, None).await.unwrap_err().to_string(),
+        "EOF"
+    );
 }
 
 /// A client whose first connection breaks between a response and its trailers.

@@ -2,12 +2,11 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
-use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest, StatusResponse};
-use varve_client::{Client, Code, Error};
-use varve_diagnosis::{
-    Examined, is_quorum_loss_unproven, is_state_unknown, name_of, note_quorum, query_member,
-    verify_identity,
-};
+use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusResponse};
+use varve_client::{Client, Error};
+use varve_diagnosis::failure::Failure;
+use varve_diagnosis::probe::{self, query_member, verify_identity};
+use varve_diagnosis::{Metrics, Probed, name_of};
 
 /// How long a member may take before its page is shown without it.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -18,7 +17,7 @@ pub(crate) struct Seen {
     pub(crate) member: Member,
     /// Whether it is the one that this console asks for everything else.
     pub(crate) is_here: bool,
-    pub(crate) status: Result<StatusResponse, String>,
+    pub(crate) status: Result<StatusResponse, Failure>,
     /// How long it took to answer.
     pub(crate) took: Duration,
 }
@@ -28,18 +27,14 @@ impl Seen {
         name_of(&self.member)
     }
 
-    pub(crate) fn examined(&self) -> Examined<'_> {
-        Examined {
-            member: &self.member,
-            status: self.status.as_ref().map_err(String::as_str),
-            metrics: None,
-        }
+    pub(crate) fn probed<'a>(&'a self, metrics: Option<&'a Metrics>) -> Probed<'a> {
+        Probed::new(&self.member, &self.status, metrics)
     }
 
     pub(crate) fn role(&self) -> &'static str {
         match &self.status {
             Err(_) if self.member.client_urls.is_empty() => "never started",
-            Err(why) if is_state_unknown(why) => "unknown",
+            Err(failure) if !failure.cause.is_down() => "unknown",
             Err(_) => "unreachable",
             Ok(status) if status.leader == self.member.id => "leader",
             Ok(status) if status.is_learner => "learner",
@@ -71,7 +66,7 @@ pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen
         let query = move |url: String| async move {
             match client.at(&url) {
                 Ok(client) => verify(status(&client).await),
-                Err(error) => (Err(error.to_string()), Duration::ZERO),
+                Err(error) => (Err(error.into()), Duration::ZERO),
             }
         };
         async move {
@@ -94,30 +89,16 @@ pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen
     });
     let mut seen = join_all(looks).await;
     seen.sort_by_cached_key(Seen::name);
-    let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
-    if is_quorum_loss_unproven(&examined) && has_quorum(client).await {
-        for seen in &mut seen {
-            if let Err(error) = &mut seen.status {
-                note_quorum(&seen.member, error);
-            }
-        }
+    let probed: Vec<_> = seen.iter().map(|it| it.probed(None)).collect();
+    if Probed::is_quorum_loss_unproven(&probed) {
+        let statuses = seen.iter_mut().map(|it| (&it.member, &mut it.status));
+        probe::confirm_quorum_loss(client, statuses.collect()).await;
     }
     Ok(seen)
 }
 
-/// Servers check permissions after they have confirmed the quorum.
-async fn has_quorum(client: &Client) -> bool {
-    let error = Box::pin(client.get("health")).await.err();
-    error.is_none_or(|error| error.code() == Some(Code::PermissionDenied))
-}
-
-async fn status(client: &Client) -> (Result<StatusResponse, String>, Duration) {
-    let client = client.clone().with_timeout(PATIENCE);
+async fn status(client: &Client) -> (Result<StatusResponse, Failure>, Duration) {
     let began = Instant::now();
-    let status = client.status(StatusRequest {}).await;
-    let status = status.map_err(|error| match client.unreachable() {
-        Some(reason) => reason.to_string(),
-        None => error.to_string(),
-    });
+    let status = probe::status(client, PATIENCE, PATIENCE).await;
     (status, began.elapsed())
 }

@@ -8,7 +8,7 @@ use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::units::{number, signed_size, time};
 use varve_diagnosis::{
-    Examined, Finding, Program, Weight, checklist, diagnose, lacks_quorum, replication,
+    Examined, Finding, Probed, Program, Weight, checklist, diagnose_probed, replication,
 };
 
 use super::Shown;
@@ -61,15 +61,13 @@ struct Row {
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let seen = members::look(&visit.client, site.requires_tls(visit)).await?;
     let metrics = join_all(seen.iter().map(|member| scrape(site, visit, member))).await;
-    let examined: Vec<_> = seen
+    let probed: Vec<_> = seen
         .iter()
         .zip(&metrics)
-        .map(|(seen, metrics)| Examined {
-            metrics: metrics.as_ref(),
-            ..seen.examined()
-        })
+        .map(|(seen, metrics)| seen.probed(metrics.as_ref()))
         .collect();
-    let findings = findings(visit, &examined).await?;
+    let findings = findings(visit, &probed).await?;
+    let examined = Probed::examined(&probed);
     let mut replication = replication(&examined);
     replication.retain(|finding| finding.weight == Weight::Good);
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
@@ -102,12 +100,12 @@ async fn scrape(site: &Site, visit: &Visit, seen: &Seen) -> Option<Metrics> {
 }
 
 /// The findings that need attention.
-async fn findings(visit: &Visit, examined: &[Examined<'_>]) -> Result<Vec<Finding>, Failure> {
-    let mut findings = if lacks_quorum(examined) {
-        diagnose(examined, None)
+async fn findings(visit: &Visit, probed: &[Probed<'_>]) -> Result<Vec<Finding>, Failure> {
+    let mut findings = if Probed::lacks_quorum(probed) {
+        diagnose_probed(probed, None, None)
     } else {
         let alarms = alarms(visit).await?;
-        let mut findings = diagnose(examined, alarms.as_deref().ok());
+        let mut findings = diagnose_probed(probed, alarms.as_deref().ok(), None);
         findings.extend(alarms.err());
         findings
     };

@@ -1,57 +1,7 @@
-//! Whether a status response came from the expected member, and which program that member runs.
+//! Which program a member runs, and whether its flags name its peers.
 use std::collections::BTreeMap;
 
-use varve_proto::etcdserverpb::{Member, StatusResponse};
-
 use super::{Examined, Finding};
-
-const MISDIRECTED: &str = "its client URL leads to ";
-const OTHER_CLUSTER: &str = "a different cluster";
-
-/// Rejects a status that another server sent from the member's client URL. `cluster_id` is the member list's.
-#[doc(hidden)]
-pub fn verify_identity(
-    member: &Member,
-    cluster_id: u64,
-    status: StatusResponse,
-) -> Result<StatusResponse, String> {
-    // A gRPC proxy lists itself without an ID.
-    match status.header.as_ref().filter(|_| member.id != 0) {
-        Some(header) if cluster_id != 0 && header.cluster_id != cluster_id => Err(format!(
-            "{MISDIRECTED}{OTHER_CLUSTER}, with the cluster ID {:x}",
-            header.cluster_id
-        )),
-        Some(header) if header.member_id != member.id => {
-            Err(format!("{MISDIRECTED}member {:x}", header.member_id))
-        }
-        _ => Ok(status),
-    }
-}
-
-/// Whether this is an error of [`verify_identity`]. The member's own state is then unknown.
-#[doc(hidden)]
-pub fn is_misdirected(error: &str) -> bool {
-    error.starts_with(MISDIRECTED)
-}
-
-/// Whether this error of [`verify_identity`] is about a member of another cluster.
-#[doc(hidden)]
-pub fn leads_to_other_cluster(error: &str) -> bool {
-    let target = error.strip_prefix(MISDIRECTED);
-    target.is_some_and(|target| target.starts_with(OTHER_CLUSTER))
-}
-
-pub(super) fn misdirected(member: &Examined<'_>) -> Option<Finding> {
-    let error = member.status.err()?;
-    let target = error.strip_prefix(MISDIRECTED)?;
-    let what = format!("Member {} could not be checked", member.name());
-    let why = format!("Its client URL leads to {target}.");
-    Some(Finding::bad(what, why).step(if leads_to_other_cluster(error) {
-        "Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused."
-    } else {
-        "Run varvectl doctor with an endpoint of each member, or give each member its own --advertise-client-urls."
-    }))
-}
 
 /// The program that a member runs.
 #[doc(hidden)]

@@ -1,11 +1,10 @@
 //! Who answers, who leads, and who keeps up.
 use std::collections::BTreeMap;
 
-use super::identity::{is_misdirected, misdirected};
-use super::reach::{
-    is_auth_rejection, is_state_unknown, is_tls_alert, is_tls_rejection, out_of_reach, plain,
-};
-use super::{Cluster, Examined, Finding};
+use varve_client::tls::Refusal;
+
+use super::{Cluster, Examined, Finding, Probed};
+use crate::failure::{Cause, plain};
 use crate::remedy::{Remedy, Subject};
 use crate::units::number;
 
@@ -21,7 +20,7 @@ pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a lear
 pub const NO_LEADER_SEEN: &str = "The members that could be checked have no leader";
 
 /// Findings about quorum and leadership.
-pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
+pub(super) fn availability(members: &[Probed<'_>]) -> Vec<Finding> {
     // A gRPC proxy lists itself, without an ID, instead of the members.
     if members.iter().any(|it| it.member.id == 0) {
         let finding = Finding::bad(
@@ -30,7 +29,7 @@ pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
         );
         return vec![finding.step("Run varvectl doctor with a member's endpoint.")];
     }
-    let mut reachable = members.iter().filter(|it| !is_unreachable(it)).peekable();
+    let mut reachable = members.iter().filter(|it| !it.is_down()).peekable();
     if reachable.peek().is_some() && reachable.all(|it| it.member.is_learner) {
         let finding = Finding::bad(
             "Only learners are reachable",
@@ -45,24 +44,16 @@ pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
     found
 }
 
-pub(super) fn lacks_quorum(members: &[Examined<'_>]) -> bool {
+pub(super) fn lacks_quorum(members: &[Probed<'_>]) -> bool {
     let (_, silent, spare) = count_voters(members);
-    silent > spare || leaders(members) == [0]
-}
-
-/// Whether the only evidence of quorum loss is unreachable client URLs, as behind a port forward or with failing DNS.
-///
-/// The caller then tries a linearizable read, and applies [`note_quorum`](crate::note_quorum) if it succeeds.
-#[doc(hidden)]
-pub fn is_quorum_loss_unproven(members: &[Examined<'_>]) -> bool {
-    lacks_quorum(members) && leaders(members) != [0]
+    silent > spare || leaders(&Probed::examined(members)) == [0]
 }
 
 /// The number of voting members, how many are unreachable, and how many failures the cluster tolerates.
-fn count_voters(members: &[Examined<'_>]) -> (usize, usize, usize) {
+fn count_voters(members: &[Probed<'_>]) -> (usize, usize, usize) {
     let voters = || members.iter().filter(|member| !member.member.is_learner);
     let count = voters().count();
-    let silent = voters().filter(|it| is_unreachable(it));
+    let silent = voters().filter(|it| it.is_down());
     (count, silent.count(), count.saturating_sub(count / 2 + 1))
 }
 
@@ -83,54 +74,61 @@ pub(super) fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
     leaders
 }
 
-pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Finding> {
+pub(super) fn diagnose(members: &[Probed<'_>], cluster: &Cluster) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(members.iter().filter_map(|member| absent(member, cluster)));
-    found.extend(versions(members));
-    found.extend(lag(members));
+    let examined = Probed::examined(members);
+    found.extend(versions(&examined));
+    found.extend(lag(&examined));
     found
 }
 
-fn is_unreachable(member: &Examined<'_>) -> bool {
-    member.status.is_err() && !is_unchecked(member)
-}
-
-/// Whether the request failed for a reason that says nothing about the member's health.
-fn is_unchecked(member: &Examined<'_>) -> bool {
-    member.status.is_err_and(is_state_unknown)
+/// The finding for a failure that says nothing about the member's health.
+fn unchecked(member: &Probed<'_>) -> Option<Finding> {
+    const CHECK_EACH: &str = "Run varvectl doctor with an endpoint of each member, or";
+    let why = member.status.err()?;
+    let (why, step) = match member.cause? {
+        Cause::Refused | Cause::TimedOut => return None,
+        Cause::TlsRejected(refusal) => (
+            format!("Certificate verification failed, so its health is unknown: {why}."),
+            match refusal {
+                Refusal::Expired => "Check this machine's clock. Then renew the certificate, for example with `varveutl certs renew DIR`, and replace its file.",
+                Refusal::ByPeer => "Use a valid client certificate from a CA that this member trusts, with a name that it allows.",
+                Refusal::OtherName => "Issue the member a certificate that lists the host of its client URL.",
+                _ => "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
+            }.to_owned(),
+        ),
+        Cause::LoginRejected => (
+            format!("It rejected the credentials, so its health is unknown: {why}."),
+            "Log in again as a user with the root role.".to_owned(),
+        ),
+        Cause::OtherCluster => (
+            format!("Its health is unknown: {why}."),
+            "Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused.".to_owned(),
+        ),
+        Cause::OtherMember => (
+            format!("Its health is unknown: {why}."),
+            format!("{CHECK_EACH} give each member its own --advertise-client-urls."),
+        ),
+        Cause::OutOfReach => (
+            format!("Its health is unknown: {why}."),
+            format!("{CHECK_EACH} check its --advertise-client-urls."),
+        ),
+        Cause::Unknown => (
+            format!("Its health is unknown: {}.", plain(why)),
+            "Check that the process is running and serves this URL, and read its log.".to_owned(),
+        ),
+    };
+    let what = format!("Member {} could not be checked", member.name());
+    Some(Finding::bad(what, why).step(step))
 }
 
 /// Every member without a status is a bad finding. Even one that only could not be checked may be down.
-fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
+fn absent(member: &Probed<'_>, cluster: &Cluster) -> Option<Finding> {
     let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
     let why = member.status.err()?;
-    if is_misdirected(why) {
-        return misdirected(member);
-    }
-    if let Some(found) = out_of_reach(member) {
+    if let Some(found) = unchecked(member) {
         return Some(found);
-    }
-    if is_tls_rejection(why) {
-        let found = Finding::bad(
-            format!("Member {name} could not be checked"),
-            format!("Certificate verification failed, so its health is unknown: {why}."),
-        );
-        return Some(found.step(if why.contains("certificate has expired") {
-            "Check this machine's clock. Then renew the certificate, for example with `varveutl certs renew DIR`, and replace its file."
-        } else if is_tls_alert(why) {
-            "Use a valid client certificate from a CA that this member trusts, with a name that it allows."
-        } else if why.contains("certificate is valid for") {
-            "Issue the member a certificate that lists the host of its client URL."
-        } else {
-            "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl)."
-        }));
-    }
-    if is_auth_rejection(why) {
-        let found = Finding::bad(
-            format!("Member {name} could not be checked"),
-            format!("It rejected the credentials, so its health is unknown: {why}."),
-        );
-        return Some(found.step("Log in again as a user with the root role."));
     }
     let (found, removal) = if urls.is_empty() {
         let why = if member.member.is_learner {
@@ -170,12 +168,12 @@ fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
 }
 
 /// How many more may be lost.
-fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
+fn majority(members: &[Probed<'_>]) -> Vec<Finding> {
     let (count, silent, spare) = count_voters(members);
     let mut found = Vec::new();
     let is_incomplete = members
         .iter()
-        .any(|it| !it.member.is_learner && is_unchecked(it));
+        .any(|it| !it.member.is_learner && it.status.is_err() && !it.is_down());
     match (silent, spare) {
         _ if count == 0 => {}
         (silent, spare) if silent > spare => found.push(quorum_lost(members, silent, count)),
@@ -211,7 +209,7 @@ fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
 /// Whether the voters without a status could form a quorum by themselves.
 ///
 /// No error proves that a member is down. A partition, a firewall and a revoked client certificate all look the same.
-fn may_hide_quorum(members: &[Examined<'_>]) -> bool {
+fn may_hide_quorum(members: &[Probed<'_>]) -> bool {
     let (count, _, _) = count_voters(members);
     let unseen = members
         .iter()
@@ -219,7 +217,7 @@ fn may_hide_quorum(members: &[Examined<'_>]) -> bool {
     unseen.count() > count / 2
 }
 
-fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding {
+fn quorum_lost(members: &[Probed<'_>], silent: usize, count: usize) -> Finding {
     let summary = format!("Quorum lost: {silent} of {count} voting members unreachable");
     let finding = if may_hide_quorum(members) {
         Finding::bad(
@@ -231,7 +229,23 @@ fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding
         Finding::bad(summary, "The cluster cannot accept writes.")
     }
     .step("Restart the failed members with their data directories.")
-    .step("If they are permanently lost, stop a surviving member, and run varve recover there with its settings. See \"Recover a cluster\" in the guide.");
+    ;
+    if_lost(finding, members)
+}
+
+/// Adds the steps for voters that are lost, unless every voter has shown that it is running.
+fn if_lost(finding: Finding, members: &[Probed<'_>]) -> Finding {
+    let may_be_lost = |it: &Probed<'_>| {
+        !it.member.is_learner
+            && !matches!(
+                it.cause,
+                None | Some(Cause::TlsRejected(_) | Cause::LoginRejected)
+            )
+    };
+    if !members.iter().any(may_be_lost) {
+        return finding;
+    }
+    let finding = finding.step("If they are permanently lost, stop a surviving member, and run varve recover there with its settings. See \"Recover a cluster\" in the guide.");
     if members.iter().any(|it| it.member.is_learner) {
         finding.step(PROMOTE_STANDBY)
     } else {
@@ -258,15 +272,24 @@ pub(super) fn forced(members: &[Examined<'_>]) -> Vec<Finding> {
     members.iter().filter(is_forced).map(finding).collect()
 }
 
-fn leader(members: &[Examined<'_>]) -> Option<Finding> {
-    Some(match *leaders(members) {
+fn leader(members: &[Probed<'_>]) -> Option<Finding> {
+    let (_, silent, spare) = count_voters(members);
+    // Otherwise, the finding about the quorum has those steps.
+    let advise = |finding| {
+        if silent > spare {
+            finding
+        } else {
+            if_lost(finding, members)
+        }
+    };
+    Some(match *leaders(&Probed::examined(members)) {
         [] => return None,
-        [0] if may_hide_quorum(members) => Finding::bad(
+        [0] if may_hide_quorum(members) => advise(Finding::bad(
             NO_LEADER_SEEN,
             "They serve only serializable reads. If the others are running, they may have a quorum without them.",
         )
         .step("Check on the others' own machines that they are running and can connect through their peer URLs.")
-        .step("Fix the errors that prevent checking them from here, and check again."),
+        .step("Fix the errors that prevent checking them from here, and check again.")),
         [0] => Finding::bad(
             "The cluster has no leader",
             "Writes and linearizable reads fail. Only serializable reads work.",
@@ -274,8 +297,8 @@ fn leader(members: &[Examined<'_>]) -> Option<Finding> {
         .step("Make sure a quorum of members is running and can connect through their peer URLs."),
         [leader] => {
             let led = members.iter().find(|it| it.member.id == leader);
-            let name = led.map_or_else(|| format!("{leader:x}"), Examined::name);
-            if led.is_some_and(is_unreachable) {
+            let name = led.map_or_else(|| format!("{leader:x}"), |it| it.name());
+            if led.is_some_and(Probed::is_down) {
                 Finding::bad(
                     format!("The leader, member {name}, is unreachable"),
                     "If it has failed, writes stall until the others elect a new leader.",

@@ -1,6 +1,7 @@
 use varve_proto::etcdserverpb::{AlarmType, ResponseHeader};
 
 use super::*;
+use crate::probe::{query_member, verify_identity};
 use crate::reports::PrefixSpace;
 
 const REFUSED: &str = "connection refused";
@@ -394,22 +395,56 @@ fn a_host_name_is_not_a_certificate_error() {
 #[test]
 fn another_server_at_one_url_does_not_hide_the_error_at_another() {
     for [best, other] in [
-        [REFUSED, "its client URL leads to member 1"],
-        [REFUSED, "its client URL leads to a different cluster"],
-        ["x509: signature verification failed", REFUSED],
+        [Cause::Refused, Cause::OtherMember],
+        [Cause::Refused, Cause::OtherCluster],
+        [Cause::LoginRejected, Cause::Refused],
+        [Cause::Unknown, Cause::TimedOut],
     ] {
-        for errors in [[best, other], [other, best]] {
-            // Each URL is its own error.
+        for causes in [[best, other], [other, best]] {
             let member = Member {
-                client_urls: errors.map(String::from).into(),
+                client_urls: vec!["0".to_owned(), "1".to_owned()],
                 ..Member::default()
             };
-            let query = query_member(&member, &[], false, std::future::ready, |it| Some(it));
+            let fail = |url: String| {
+                std::future::ready(Failure::new(causes[url.parse::<usize>().unwrap()], ""))
+            };
+            let query = query_member(&member, &[], false, fail, |it| Some(it));
             let result = std::pin::pin!(query)
                 .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
-            assert_eq!(result, std::task::Poll::Ready(Ok(best.to_owned())));
+            assert_eq!(result, std::task::Poll::Ready(Ok(Failure::new(best, ""))));
         }
     }
+}
+
+/// The findings when the second and the third member fail alike.
+fn found_after(failure: Failure) -> Vec<Finding> {
+    let (answers, failed) = (three(), Err(failure));
+    let healthy = Ok(answers[0].status.clone().unwrap());
+    let statuses = answers.iter().zip([&healthy, &failed, &failed]);
+    let probed = statuses.map(|(answer, status)| Probed::new(&answer.member, status, None));
+    diagnose_probed(&probed.collect::<Vec<_>>(), None, None)
+}
+
+#[test]
+fn a_leaderless_member_beside_unknown_ones_is_told_how_to_recover() {
+    let answers = three();
+    for (cause, is_told) in [(Cause::Unknown, true), (Cause::LoginRejected, false)] {
+        let (leaderless, failed) = (Ok(StatusResponse::default()), Err(Failure::new(cause, "")));
+        let statuses = answers.iter().zip([&leaderless, &failed, &failed]);
+        let probed = statuses.map(|(answer, status)| Probed::new(&answer.member, status, None));
+        let found = diagnose_probed(&probed.collect::<Vec<_>>(), None, None);
+        assert_eq!(found[0].what, NO_LEADER_SEEN);
+        assert_eq!(found[0].steps.join(" ").contains("varve recover"), is_told);
+    }
+}
+
+#[test]
+fn only_the_cause_decides_whether_a_member_is_down() {
+    let found = found_after(Failure::new(Cause::Unknown, REFUSED));
+    assert_eq!(found[0].what, "Member m2 could not be checked");
+    assert!(!found.iter().any(|it| it.what.contains("reachable")));
+    let found = found_after(Failure::new(Cause::Refused, "x509: expired"));
+    assert!(found[0].what.starts_with("Quorum lost"));
 }
 
 #[test]
@@ -419,7 +454,6 @@ fn no_error_proves_that_an_unseen_quorum_is_down() {
         "closed before the HTTP/2 handshake",
         "x509: signature verification failed",
         "etcdserver: permission denied",
-        "its client URL leads to member 1",
     ];
     for (second, third) in errors.iter().flat_map(|a| errors.map(|b| (*a, b))) {
         let mut answers = three();
@@ -474,9 +508,7 @@ fn another_servers_status_is_neither_health_nor_an_outage() {
     };
     assert!(verify(7, 2).is_ok());
     for outcome in [verify(7, 1), verify(8, 2)] {
-        let (error, mut members) = (outcome.unwrap_err(), examine(&answers));
-        (members[1].status, members[2].status) = (Err(&*error), Err(&*error));
-        let found = diagnose(&members, None);
+        let found = found_after(outcome.unwrap_err());
         assert_eq!(found[0].what, "Member m2 could not be checked");
         assert_eq!(found[0].weight, Weight::Bad);
         assert!(!found.iter().any(|it| it.what.contains("reachable")));

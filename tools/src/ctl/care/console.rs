@@ -91,7 +91,10 @@ impl Connection {
 
 impl Source for Connection {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
-        Box::pin(async { Ok(self.metrics.get(&self.endpoint(), "/metrics").await?.body) })
+        Box::pin(async {
+            let reply = self.metrics.get(&self.endpoint(), "/metrics").await;
+            Ok(reply.map_err(|why| why.text)?.body)
+        })
     }
 
     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {

@@ -13,14 +13,17 @@ mod space;
 
 use clap::Args;
 use futures_util::future::join_all;
-use varve_client::Client;
 use varve_client::proto::etcdserverpb::{
     AlarmMember, AlarmRequest, MemberListRequest, MemberListResponse,
 };
+use varve_client::tls::Refusal;
+use varve_client::{Client, Code};
+use varve_diagnosis::failure::Cause;
 use varve_diagnosis::{
-    Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, checklist, diagnose_with_space,
-    is_tls_rejection, lacks_quorum, own_urls, unassessed_disks,
+    Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, Probed, checklist,
+    diagnose_probed, own_urls, unassessed_disks,
 };
+use varve_proto::rpc::RpcError;
 
 use super::survey::{self, Seen};
 use crate::ctl::context::Context;
@@ -79,8 +82,9 @@ impl Doctor {
             Err(failure) if self.users == 0 => return Err(failure),
             Err(failure) => return report_without_login(context, &anonymous, failure).await,
         };
-        let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
-        let has_quorum = !lacks_quorum(&examined);
+        let probed: Vec<_> = seen.iter().map(Seen::probed).collect();
+        let examined = Probed::examined(&probed);
+        let has_quorum = !Probed::lacks_quorum(&probed);
         let alarms = alarms(&client, &examined).await;
         let skipped = scans::skipped(&examined, context.global.command_timeout);
         let (space, space_findings) = if self.keys == 0 || skipped.is_some() {
@@ -88,8 +92,8 @@ impl Doctor {
         } else {
             space::check(context, &client, &http, &seen, self.keys).await
         };
-        findings.extend(diagnose_with_space(
-            &examined,
+        findings.extend(diagnose_probed(
+            &probed,
             alarms.as_deref().ok(),
             space.as_ref(),
         ));
@@ -154,12 +158,8 @@ fn bypassed(seen: &Seen) -> Option<Finding> {
     ))
 }
 
-fn mentions(failure: &Failure, text: &str) -> bool {
-    failure.message.as_ref().is_some_and(|it| it.contains(text))
-}
-
 fn is_login_failure(failure: &Failure) -> bool {
-    mentions(failure, "authentication failed")
+    failure.is(RpcError::AuthFailed) || failure.is(RpcError::NoPasswordUser)
 }
 
 /// Finds a member that accepts the credentials, because passwords can differ between members.
@@ -228,7 +228,7 @@ async fn report_without_members(
     http: &Http,
     failure: Failure,
 ) -> Result<(), Failure> {
-    if mentions(&failure, "rpc not supported for learner") {
+    if failure.is(RpcError::NotSupportedForLearner) {
         let finding = Finding::bad(
             "The endpoint is a learner that does not serve the member list",
             "No checks were run.",
@@ -239,6 +239,10 @@ async fn report_without_members(
     }
     let endpoints = context.global.endpoints.iter();
     let replies = join_all(endpoints.map(|endpoint| http.get(endpoint, "/metrics"))).await;
+    let causes: Vec<_> = replies
+        .iter()
+        .filter_map(|it| Some(it.as_ref().err()?.cause))
+        .collect();
     let mut report = Report::default();
     let (mut gauges, mut has_voter, mut has_learner) = (Vec::new(), false, false);
     for (endpoint, reply) in context.global.endpoints.iter().zip(replies) {
@@ -259,7 +263,7 @@ async fn report_without_members(
                     format!("Endpoint {endpoint}: failed to read metrics"),
                     format!("{why}."),
                 )
-                .step(if is_tls_rejection(&why) {
+                .step(if matches!(why.cause, Cause::TlsRejected(_)) {
                     "Check this client's certificate and CA, and those of the member."
                 } else {
                     "Check that the process is running, and read its log."
@@ -267,13 +271,13 @@ async fn report_without_members(
             ),
         }
     }
-    let is_rejected = report.findings.iter().any(|it| is_tls_rejection(&it.why));
+    let is_rejected = causes.iter().any(|it| matches!(it, Cause::TlsRejected(_)));
     let has_expired = certificates::judge_own(&context.global, &mut report)?;
-    let is_expiry = |it: &Finding| it.why.contains("certificate has expired");
+    let sees_expiry = causes.contains(&Cause::TlsRejected(Refusal::Expired));
     let sees_no_leader = gauges.iter().all(|gauge| *gauge < 1.0);
     let unchecked = "The members that could not be checked may still be serving other clients.";
     // Advice on quorum loss would be harmful, because the members behind a TLS error may have a quorum.
-    if gauges.is_empty() && has_expired || sees_no_leader && report.findings.iter().any(is_expiry) {
+    if gauges.is_empty() && has_expired || sees_no_leader && sees_expiry {
         let finding = Finding::bad(
             "A certificate has expired, so the cluster's state is unknown",
             unchecked,
@@ -293,7 +297,7 @@ async fn report_without_members(
         report.findings.insert(0, finding);
         return report.print(context);
     }
-    let has_timed_out = failure.message.as_deref() == Some("context deadline exceeded");
+    let has_timed_out = failure.has_code(Code::DeadlineExceeded);
     if gauges.is_empty() && has_timed_out {
         let finding = Finding::bad(
             "No member responded, so the cluster's state is unknown",

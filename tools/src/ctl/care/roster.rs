@@ -128,7 +128,7 @@ async fn identify(
 }
 
 /// Tries without credentials first, because logging in needs quorum.
-async fn request<T>(
+pub(super) async fn request<T>(
     [anonymous, client]: &[Client; 2],
     send: impl AsyncFn(&Client) -> Result<T, Error>,
 ) -> Result<T, Error> {

@@ -3,16 +3,15 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{
-    Member, MemberListRequest, MemberListResponse, RangeRequest, StatusRequest, StatusResponse,
+    Member, MemberListRequest, MemberListResponse, RangeRequest, StatusResponse,
 };
-use varve_client::{Client, Code, Endpoint, Error};
-use varve_diagnosis::{
-    Examined, Metrics, is_misdirected, is_quorum_loss_unproven, is_state_unknown,
-    leads_to_other_cluster, name_of, note_quorum, query_member, verify_identity,
-};
+use varve_client::{Client, Endpoint};
+use varve_diagnosis::failure::{Cause, Failure as Failed};
+use varve_diagnosis::probe::{self, query_member, verify_identity};
+use varve_diagnosis::{Metrics, Probed, name_of};
 
 use crate::ctl::context::{Context, checked};
-use crate::ctl::failure::{Failure, words};
+use crate::ctl::failure::Failure;
 use crate::ctl::http::{Http, Reply};
 
 /// The timeout of a status request, unless `--dial-timeout` is longer.
@@ -25,8 +24,8 @@ pub(crate) struct Seen {
     /// Where to send its requests. Empty if it has no usable URL.
     pub(crate) url: String,
     /// Why its client URL failed, if `url` is one of the endpoints instead.
-    pub(super) bypassed: Option<String>,
-    pub(crate) status: Result<StatusResponse, String>,
+    pub(super) bypassed: Option<Failed>,
+    pub(crate) status: Result<StatusResponse, Failed>,
     /// How long it took to read from its own store.
     pub(super) answers_in: Option<Duration>,
     /// The answer to `/metrics`.
@@ -39,33 +38,27 @@ impl Seen {
         name_of(&self.member)
     }
 
-    pub(super) fn examined(&self) -> Examined<'_> {
-        Examined {
-            member: &self.member,
-            status: self.status.as_ref().map_err(String::as_str),
-            metrics: self.reply.is_ok().then_some(&self.metrics),
-        }
+    pub(super) fn probed(&self) -> Probed<'_> {
+        let metrics = self.reply.is_ok().then_some(&self.metrics);
+        Probed::new(&self.member, &self.status, metrics)
     }
 
-    /// Whether the member could not be checked, and may be healthy.
-    pub(super) fn is_state_unknown(&self) -> bool {
-        self.status.as_ref().is_err_and(|why| is_state_unknown(why))
+    /// Why the member has no status.
+    pub(super) fn cause(&self) -> Option<Cause> {
+        self.status.as_ref().err().map(|failure| failure.cause)
     }
 
     /// Whether the member has started, and another endpoint may reach it. A URL that leads to another cluster stays a finding.
     fn is_missing(&self) -> bool {
         !self.member.client_urls.is_empty()
-            && self
-                .status
-                .as_ref()
-                .is_err_and(|why| !leads_to_other_cluster(why))
+            && self.cause().is_some_and(|it| it != Cause::OtherCluster)
     }
 }
 
 /// The responses from one URL, before they are attributed to a member.
 struct Responses {
     url: String,
-    status: Result<(StatusResponse, Duration), String>,
+    status: Result<(StatusResponse, Duration), Failed>,
     reply: Result<Reply, String>,
 }
 
@@ -80,11 +73,11 @@ impl Responses {
         }
     }
 
-    fn failed(why: String) -> Self {
+    fn failed(why: Failed) -> Self {
         Self {
             url: String::new(),
-            status: Err(why.clone()),
-            reply: Err(why),
+            reply: Err(why.to_string()),
+            status: Err(why),
         }
     }
 
@@ -108,7 +101,7 @@ impl Responses {
         // A gRPC proxy lists itself without an ID.
         let ids = metrics.values_of("etcd_server_id", "server_id");
         match &status {
-            Err(why) if is_misdirected(why) => reply = Err(why.clone()),
+            Err(why) if why.cause.is_other_server() => reply = Err(why.to_string()),
             _ if member.id == 0 || ids.is_empty() || ids.contains(&format!("{:x}", member.id)) => {}
             _ => reply = Err(format!("{} returned another member's metrics", self.url)),
         }
@@ -178,22 +171,12 @@ pub(crate) async fn look(
         }
     }
 
-    let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
-    if is_quorum_loss_unproven(&examined)
-        && proves_quorum(Box::pin(client.get("health")).await.err())
-    {
-        for seen in &mut seen {
-            if let Err(error) = &mut seen.status {
-                note_quorum(&seen.member, error);
-            }
-        }
+    let probed: Vec<_> = seen.iter().map(Seen::probed).collect();
+    if Probed::is_quorum_loss_unproven(&probed) {
+        let statuses = seen.iter_mut().map(|it| (&it.member, &mut it.status));
+        probe::confirm_quorum_loss(client, statuses.collect()).await;
     }
     seen
-}
-
-/// Interprets the outcome of a linearizable read. Servers check permissions after they have confirmed the quorum.
-pub(super) fn proves_quorum(error: Option<Error>) -> bool {
-    error.is_none_or(|it| it.code() == Some(Code::PermissionDenied))
 }
 
 /// The address of a URL, without its scheme.
@@ -202,27 +185,29 @@ pub(super) fn address(url: &str) -> String {
         .map_or_else(|_| url.to_owned(), |endpoint| endpoint.address())
 }
 
+/// Returns the status at the only endpoint of `member`.
+pub(super) async fn status_of(
+    context: &Context,
+    member: &Client,
+) -> Result<StatusResponse, Failed> {
+    probe::status(member, context.global.command_timeout, timeout(context)).await
+}
+
+fn timeout(context: &Context) -> Duration {
+    let global = &context.global;
+    STATUS_TIMEOUT
+        .max(global.dial_timeout)
+        .min(global.command_timeout)
+}
+
+/// Also returns the duration of a local read.
 async fn status(
     context: &Context,
     client: &Client,
     endpoint: &str,
-) -> Result<(StatusResponse, Duration), String> {
-    let global = &context.global;
-    let member = client.at(endpoint).map_err(|error| words(&error))?;
-    // A request would time out before its dial does, and lose the cause.
-    match tokio::time::timeout(global.command_timeout, member.connect()).await {
-        Ok(Ok(())) => {}
-        Ok(Err(Error::Status(status))) => return Err(status.to_string()),
-        Ok(Err(error)) => return Err(words(&error)),
-        Err(_) => return Err("timed out while connecting".to_owned()),
-    }
-    let timeout = STATUS_TIMEOUT.max(global.dial_timeout);
-    let member = member.with_timeout(timeout.min(global.command_timeout));
-    let reason = |error| match member.unreachable() {
-        Some(reason) => reason.to_string(),
-        None => words(&error),
-    };
-    let status = member.status(StatusRequest {}).await.map_err(reason)?;
+) -> Result<(StatusResponse, Duration), Failed> {
+    let member = client.at(endpoint)?.with_timeout(timeout(context));
+    let status = status_of(context, &member).await?;
     let started = Instant::now();
     let read = RangeRequest {
         key: "health".into(),

@@ -6,6 +6,7 @@ use clap::Args;
 use serde::{Serialize, Serializer};
 use serde_json::json;
 use varve_client::Client;
+use varve_diagnosis::failure::Cause;
 use varve_diagnosis::{Bucket, Metrics};
 use varve_syntax::human_bytes;
 
@@ -231,8 +232,8 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
     let p99 = |name: &str| metrics.quantile_bucket(name, 0.99, before).map(P99);
     let status = member.status.as_ref().ok();
     let role = match status {
-        None if member.is_state_unknown() => "unknown",
-        None => "down",
+        None if member.cause().is_some_and(Cause::is_down) => "down",
+        None => "unknown",
         Some(status) if status.leader != 0 && status.leader == member.member.id => "leader",
         Some(status) if status.is_learner => "learner",
         Some(_) => "follower",
@@ -260,6 +261,7 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
             .status
             .as_ref()
             .err()
+            .map(|failure| &failure.text)
             .or(member.reply.as_ref().err())
             .cloned(),
     }

@@ -95,7 +95,8 @@ async fn locate<'a>(
             return Ok((url, status));
         }
     }
-    let text = seen.status.as_ref().err().cloned().unwrap_or_else(|| {
+    let text = seen.status.as_ref().err().map(ToString::to_string);
+    let text = text.unwrap_or_else(|| {
         format!(
             "the server at {} has not applied the compaction, and may belong to another cluster; add this member to --endpoints",
             seen.url

@@ -108,7 +108,7 @@ impl Snapshot {
             None => saving.await,
             Some(timeout) => tokio::time::timeout(timeout, saving)
                 .await
-                .unwrap_or_else(|_| Err(interrupted("context deadline exceeded".to_owned()))),
+                .unwrap_or_else(|_| Err(Failure::timed_out(Exit::Interrupted))),
         };
         let version = saved.map_err(as_interrupted)?;
         if path.as_os_str() == "-" {

@@ -89,7 +89,7 @@ fn lease_id(args: &[String], missing: &str) -> Result<i64, Failure> {
 fn failed(what: &str) -> impl Fn(Error) -> Failure {
     move |error| {
         let text = format!("failed to {what} lease ({})", words(&error));
-        Failure::new(Exit::Error, text)
+        Failure::of_request(&error, text)
     }
 }
 

@@ -172,6 +172,7 @@ async fn execute(
         (0, 0, conflicts) => Err(Failure {
             code: EXIT_CONFLICTS,
             message: Some(format!("unresolved conflicts: {conflicts}")),
+            status: None,
         }),
         (0, ..) => Err(Failure::new(
             Exit::Error,
@@ -184,6 +185,7 @@ async fn execute(
 pub(super) fn vanished_failure(count: usize, command: &str) -> Failure {
     Failure {
         code: EXIT_VANISHED,
+        status: None,
         message: Some(format!(
             "{count} of the restored keys vanished again, and more may follow; stop the client that deletes them \
              (in Kubernetes, restore their owners too, and restart the controller manager), then run {command} again"

@@ -93,5 +93,6 @@ async fn work(program: &OsStr, args: &[OsString], lock: &LockGuard) -> Result<()
         // etcdctl exits with -1 if a signal killed the command.
         code: code.unwrap_or(u8::MAX),
         message: Some(child::describe(status)),
+        status: None,
     })
 }

@@ -6,13 +6,16 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusRequest};
-use varve_client::{Client, Code, Error};
+use varve_client::Client;
+use varve_client::proto::etcdserverpb::Member;
+use varve_diagnosis::failure::{Cause, Failure as Failed};
+use varve_diagnosis::probe::proves_quorum;
 use varve_diagnosis::{Finding, Metrics, name_of, own_urls};
 
-use crate::ctl::care::survey::{Seen, address, proves_quorum};
+use crate::ctl::care::roster::{list_members, request};
+use crate::ctl::care::survey::{Seen, address, status_of};
 use crate::ctl::context::Context;
-use crate::ctl::failure::{Failure, words};
+use crate::ctl::failure::Failure;
 use crate::ctl::http::Http;
 
 /// The pause before servers that contradict each other are queried again.
@@ -118,7 +121,7 @@ struct Unidentified {
     url: String,
     /// Whether the URL is in `--endpoints`.
     is_given: bool,
-    error: String,
+    error: Failed,
     /// From its metrics, which need no credentials.
     member_id: Option<u64>,
 }
@@ -135,11 +138,11 @@ impl Servers {
         let given = &context.global.endpoints;
         let (mut servers, mut known) = (Self::default(), HashSet::new());
         let mut is_new = |url: &&String| known.insert(address(url));
-        let mut probes = Vec::new();
+        let mut targets = Vec::new();
         for url in given.iter().filter(&mut is_new) {
-            probes.push(Probe::new(context, http, url, true)?);
+            targets.push(Server::new(context, http, url, true)?);
         }
-        let mut probes = servers.add(probes).await;
+        let mut targets = servers.add(targets).await;
 
         let lists = servers.views.iter().map(|view| &view.members);
         let advertised = lists
@@ -149,25 +152,25 @@ impl Servers {
             })
             .flat_map(Result::unwrap_or_default)
             .filter(is_new)
-            .filter_map(|url| Probe::new(context, http, url, false).ok());
+            .filter_map(|url| Server::new(context, http, url, false).ok());
         let advertised = advertised.collect();
-        probes.extend(servers.add(advertised).await);
+        targets.extend(servers.add(advertised).await);
 
         let needs_recheck = servers
             .pairs()
             .any(|(a, b)| Conflict::suspected(a, b).is_some() && Conflict::proven(a, b).is_none());
         if needs_recheck {
             tokio::time::sleep(RECHECK_AFTER).await;
-            let pairs = probes.iter().zip(&mut servers.views);
-            join_all(pairs.map(|(probe, view)| probe.recheck(view))).await;
+            let pairs = targets.iter().zip(&mut servers.views);
+            join_all(pairs.map(|(server, view)| server.recheck(view))).await;
         }
         Ok(servers)
     }
 
-    /// Runs the probes, and returns one for each view that was added.
-    async fn add<'a>(&mut self, mut probes: Vec<Probe<'a>>) -> Vec<Probe<'a>> {
-        let mut outcomes = join_all(probes.iter().map(Probe::view)).await.into_iter();
-        probes.retain(|_| match outcomes.next() {
+    /// Queries the servers, and returns one for each view that was added.
+    async fn add<'a>(&mut self, mut targets: Vec<Server<'a>>) -> Vec<Server<'a>> {
+        let mut outcomes = join_all(targets.iter().map(Server::view)).await.into_iter();
+        targets.retain(|_| match outcomes.next() {
             Some(Ok(view)) => {
                 self.views.push(view);
                 true
@@ -177,7 +180,7 @@ impl Servers {
                 false
             }
         });
-        probes
+        targets
     }
 
     fn pairs(&self) -> impl Iterator<Item = (&View, &View)> {
@@ -280,72 +283,59 @@ impl View {
 }
 
 /// The connections to one URL.
-struct Probe<'a> {
+struct Server<'a> {
     url: String,
     is_given: bool,
-    anonymous: Client,
-    /// Has a separate token, because one cluster's token is not valid in another.
-    client: Client,
+    /// Without and with credentials. Each server has its own token, because one cluster's is not valid in another.
+    clients: [Client; 2],
+    context: &'a Context,
     http: &'a Http,
 }
 
-impl<'a> Probe<'a> {
-    fn new(context: &Context, http: &'a Http, url: &str, is_given: bool) -> Result<Self, Failure> {
+impl<'a> Server<'a> {
+    fn new(
+        context: &'a Context,
+        http: &'a Http,
+        url: &str,
+        is_given: bool,
+    ) -> Result<Self, Failure> {
         Ok(Self {
             url: url.to_owned(),
             is_given,
-            anonymous: context.anonymous_client()?.at(url)?,
-            client: context.client()?.at(url)?,
+            clients: [
+                context.anonymous_client()?.at(url)?,
+                context.client()?.at(url)?,
+            ],
+            context,
             http,
         })
     }
 
-    /// Tries without credentials first, because logging in needs quorum.
-    async fn request<T>(
-        &self,
-        send: impl AsyncFn(&Client) -> Result<T, Error>,
-    ) -> Result<T, Error> {
-        match Box::pin(send(&self.anonymous)).await {
-            Err(error)
-                if matches!(
-                    error.code(),
-                    Some(
-                        Code::InvalidArgument
-                            | Code::Unauthenticated
-                            | Code::PermissionDenied
-                            | Code::Unknown
-                    )
-                ) =>
-            {
-                Box::pin(send(&self.client)).await
-            }
-            outcome => outcome,
-        }
-    }
-
     async fn view(&self) -> Result<View, Unidentified> {
-        let failed = |error: Error, member_id| Unidentified {
-            url: self.url.clone(),
-            is_given: self.is_given,
-            error: words(&error),
-            member_id,
+        // Logging in needs quorum, so the first attempt has no credentials.
+        let status = async {
+            match status_of(self.context, &self.clients[0]).await {
+                Err(failure) if matches!(failure.cause, Cause::LoginRejected | Cause::Unknown) => {
+                    status_of(self.context, &self.clients[1]).await
+                }
+                outcome => outcome,
+            }
         };
-        // Unlike a request, this does not wait for a server that is down.
-        let connected = Box::pin(self.anonymous.connect()).await;
-        connected.map_err(|error| failed(error, None))?;
-        let list = MemberListRequest {
-            linearizable: false,
-        };
-        let (status, list, reply) = futures_util::join!(
-            self.request(async |client| client.status(StatusRequest {}).await),
-            self.request(async |client| client.member_list(list).await),
+        let (status, reply) = futures_util::join!(
+            Box::pin(status),
             Box::pin(self.http.get(&self.url, "/metrics")),
         );
         let metrics = reply.map(|reply| Metrics::parse(&reply.body));
         let metrics = metrics.unwrap_or_default();
         let scraped_id = metrics.values_of("etcd_server_id", "server_id").pop_first();
         let scraped_id = scraped_id.and_then(|id| u64::from_str_radix(&id, 16).ok());
-        let status = status.map_err(|error| failed(error, scraped_id))?;
+        let status = status.map_err(|error| Unidentified {
+            url: self.url.clone(),
+            is_given: self.is_given,
+            error,
+            member_id: scraped_id,
+        })?;
+        let list = list_members(&self.clients).await;
         let header = status.header.unwrap_or_default();
         // Behind a load balancer, each response can come from another member.
         let list = list.ok().filter(|list| {
@@ -377,7 +367,7 @@ impl<'a> Probe<'a> {
 
     async fn recheck(&self, view: &mut View) {
         if view.identity.leader != 0 {
-            let read = self.request(async |client| client.get("health").await);
+            let read = request(&self.clients, async |client| client.get("health").await);
             view.has_quorum = proves_quorum(read.await.err());
         }
         let again = self.view().await.ok();

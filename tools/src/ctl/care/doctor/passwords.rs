@@ -2,8 +2,9 @@
 use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::AuthUserListRequest;
+use varve_diagnosis::Finding;
+use varve_diagnosis::failure::Cause;
 use varve_diagnosis::remedy::{Remedy, Subject};
-use varve_diagnosis::{Finding, is_auth_rejection};
 
 use crate::ctl::care::survey::Seen;
 use crate::ctl::failure::words;
@@ -45,7 +46,9 @@ pub(super) async fn check(
     }
     // A member may have rejected the caller because its copy of the password is empty.
     let checks = seen.iter().filter(|it| {
-        !it.is_state_unknown() || it.status.as_ref().is_err_and(|why| is_auth_rejection(why))
+        it.cause().is_none_or(|cause| {
+            cause.is_down() || matches!(cause, Cause::LoginRejected | Cause::Unknown)
+        })
     });
     let checks = checks.map(|seen| check_member(anonymous, seen.name(), &seen.url, &users));
     findings.extend(join_all(checks).await.into_iter().flatten());

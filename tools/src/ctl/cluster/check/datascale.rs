@@ -54,7 +54,7 @@ async fn resident_bytes(context: &Context, http: &Http, when: &str) -> Result<f6
     let reply = http
         .get(endpoint.map_or("", String::as_str), "/metrics")
         .await;
-    let found = reply.and_then(|reply| {
+    let found = reply.map_err(|why| why.text).and_then(|reply| {
         let found = Metrics::parse(&reply.body).sum(NAME);
         found.ok_or_else(|| "metric not found".to_owned())
     });

@@ -1,0 +1,122 @@
+//! Why a request to a member failed. The cause is classified where it occurs, and the text is only for display.
+use std::error::Error as StdError;
+use std::{fmt, io};
+
+use varve_client::tls::Refusal;
+use varve_client::{Code, Error};
+use varve_proto::rpc::RpcError;
+
+const LOGIN_ERRORS: [RpcError; 4] = [
+    RpcError::InvalidAuthToken,
+    RpcError::UserEmpty,
+    RpcError::PermissionDenied,
+    RpcError::AuthFailed,
+];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// Nothing listens at the URL, or its host does not respond on its network.
+    Refused,
+    TimedOut,
+    TlsRejected(Refusal),
+    /// The server responded, but not to this user.
+    LoginRejected,
+    /// Another member of the same cluster responded.
+    OtherMember,
+    OtherCluster,
+    /// The member has no URL that works from here, which may be intended.
+    OutOfReach,
+    /// This includes a failed DNS lookup and a missing route, which may only affect this machine.
+    Unknown,
+}
+
+impl Cause {
+    /// Whether the member counts as down. After any other failure, it may be healthy.
+    pub fn is_down(self) -> bool {
+        matches!(self, Self::Refused | Self::TimedOut)
+    }
+
+    pub fn is_other_server(self) -> bool {
+        matches!(self, Self::OtherMember | Self::OtherCluster)
+    }
+
+    /// Classifies the error of a dial, or of an HTTP exchange.
+    pub fn of_transport(error: &(dyn StdError + 'static)) -> Self {
+        use io::ErrorKind as Kind;
+        if let Some(refusal) = Refusal::of(error) {
+            return Self::TlsRejected(refusal);
+        }
+        match error.downcast_ref().map(io::Error::kind) {
+            Some(Kind::ConnectionRefused | Kind::HostUnreachable | Kind::NotFound) => Self::Refused,
+            Some(Kind::TimedOut) => Self::TimedOut,
+            _ => Self::Unknown,
+        }
+    }
+
+    /// Classifies the error of a request that reached a server. etcd's errors differ only in their messages.
+    pub(crate) fn of_response(error: &Error) -> Self {
+        let Some(status) = error.status() else {
+            return Self::Unknown;
+        };
+        if status.code == Code::DeadlineExceeded
+            || status.message.starts_with(RpcError::Timeout.text())
+        {
+            Self::TimedOut
+        } else if LOGIN_ERRORS.iter().any(|it| status.message == it.text()) {
+            Self::LoginRejected
+        } else {
+            Self::Unknown
+        }
+    }
+
+    /// Guesses the cause of an [`Examined::status`](crate::Examined::status). Its callers report a member that is down with
+    /// any text, so that is the default here.
+    pub(crate) fn of_text(text: &str) -> Self {
+        // The text includes the URL, which cannot contain these phrases because they have spaces.
+        let has_x509 = text.starts_with("x509: ") || text.contains(" x509: ");
+        if text.contains("received fatal alert") {
+            Self::TlsRejected(Refusal::ByPeer)
+        } else if has_x509 && text.contains("certificate has expired") {
+            Self::TlsRejected(Refusal::Expired)
+        } else if has_x509 && text.contains("certificate is valid for") {
+            Self::TlsRejected(Refusal::OtherName)
+        } else if has_x509 || text.contains("invalid peer certificate") {
+            Self::TlsRejected(Refusal::Untrusted)
+        } else if LOGIN_ERRORS.iter().any(|it| text.starts_with(it.text())) {
+            Self::LoginRejected
+        } else {
+            Self::Refused
+        }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Failure {
+    pub cause: Cause,
+    pub text: String,
+}
+
+impl Failure {
+    pub fn new(cause: Cause, text: impl fmt::Display) -> Self {
+        let text = text.to_string();
+        Self { cause, text }
+    }
+}
+
+impl From<Error> for Failure {
+    fn from(error: Error) -> Self {
+        Self::new(Cause::of_response(&error), error)
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Removes gRPC's wrapping from a connection error.
+pub(crate) fn plain(why: &str) -> &str {
+    let reason = why.rsplit_once("Error while dialing: ");
+    reason.map_or(why, |(_, reason)| reason.trim_end_matches('"'))
+}
