@@ -138,6 +138,7 @@ fn any_other_format_is_named() {
             r#"echo '{"header":{},"prev_kvs":[]}'"#,
             "unknown field `prev_kvs`",
         ),
+        (r#"echo '{"key":"a","value":"1","value":"2"}'"#, "twice"),
     ] {
         it.ok(&format!("{{ {script}; }} > in"));
         it.assert_refused(cause);
@@ -152,6 +153,7 @@ fn an_incomplete_file_is_used_only_on_request() {
         "head -n 1 export",
         "head -n 3 export",
         "tail -n 3 export",
+        "sed 2d export",
         "head -n 2 export; cat export",
         "head -n 3 export | gzip",
         "cat limited",

@@ -9,7 +9,7 @@ use clap::{Args, value_parser};
 use serde_json::json;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{LeaseTimeToLiveRequest, RangeRequest};
-use varve_client::undo::{Cursor, Selection, Source};
+use varve_client::undo::{self, Cursor, Selection, Source};
 
 use crate::console::Progress;
 use crate::ctl::context::{Context, checked};
@@ -59,10 +59,11 @@ impl Export {
             ));
         }
         let incomplete = |error| {
-            Failure::new(
-                Exit::Error,
-                format!("failed to export, so the output is incomplete: {error}"),
-            )
+            let text = format!("failed to export, so the output is incomplete: {error}");
+            match &error {
+                undo::Error::Client(error) => Failure::of_request(error, text),
+                _ => Failure::new(Exit::Error, text),
+            }
         };
         let mut progress = Progress::of_keys(total.cast_unsigned());
         let mut cursor = Cursor::new(&client, &keys, Source::revision(revision));
@@ -84,8 +85,11 @@ impl Export {
                     line[mark] = true.into();
                 }
             }
-            writeln!(out, "{line}")?;
             count += 1;
+            if next.is_none() {
+                line["count"] = count.into();
+            }
+            writeln!(out, "{line}")?;
             progress.advance(1);
         }
         drop(progress);

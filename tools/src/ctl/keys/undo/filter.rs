@@ -69,7 +69,7 @@ impl Filter {
             let decided = objects.lock().decide(key, value);
             decided.map_err(|reason| {
                 let advice = match reason {
-                    Undecided::Prefix => "; pass one such prefix as KEY, with its final slash",
+                    Undecided::Prefix => "; pass one such prefix as KEY, with its final slash, or leave out this key with --exclude",
                     Undecided::Kind => "",
                 };
                 format!(

@@ -82,6 +82,8 @@ struct Line {
     first: bool,
     #[serde(default)]
     last: bool,
+    /// The number of records, in the last one.
+    count: Option<u32>,
 }
 
 /// A row of `etcd-dump-db`.
@@ -174,6 +176,7 @@ pub(super) fn parse(
         accept,
         count: 0,
         open_exports: 0,
+        expected: 0,
         is_limited: false,
         failure: None,
     };
@@ -203,6 +206,7 @@ pub(super) fn parse(
             Some("it lacks the last record of its export, which failed, was killed or was filtered")
         }
         ..0 => Some("it lacks the first record of its export"),
+        0 if parser.count < parser.expected => Some("it has fewer records than its export had"),
         0 => parser
             .is_limited
             .then_some("etcdctl's response has \"more\":true, because of --limit"),
@@ -244,6 +248,8 @@ struct Parser<'a> {
     count: u64,
     /// First records less last ones, so that their order does not matter.
     open_exports: i64,
+    /// The number of records that the exports say they have.
+    expected: u64,
     is_limited: bool,
     /// Why a visitor stopped. Serde's errors can carry only text.
     failure: Option<anyhow::Error>,
@@ -293,6 +299,7 @@ impl Parser<'_> {
 
     fn line(&mut self, line: Line) -> Result<Record> {
         self.open_exports += i64::from(line.first) - i64::from(line.last);
+        self.expected += u64::from(line.count.unwrap_or(0));
         if line.kind == Some(Kind::Gap) {
             return Ok(Record::Gap);
         }
@@ -351,6 +358,10 @@ impl<'de> Visitor<'de> for Values<'_, '_> {
             if name == "kvs" {
                 entries.next_value_seed(RangePairs(self.0))?;
                 has_pairs = true;
+            } else if fields.contains_key(&name) {
+                return Err(de::Error::custom(format!(
+                    "it has the field {name:?} twice"
+                )));
             } else {
                 fields.insert(name, entries.next_value()?);
             }
