@@ -44,3 +44,21 @@ pub(super) async fn compare(core: &Core, peer: &Member) -> Option<(Overlap, Hist
     };
     Some((overlap, theirs))
 }
+
+/// Whether the peer has committed another entry than this member's oldest request. Returns `None` if either log cannot be read.
+///
+/// A second bootstrap repeats the IDs, the terms and the indexes, so Raft can append the same entries to both logs.
+pub(super) async fn began_differently(core: &Core, peer: &Member) -> Option<bool> {
+    let (commit, (fs, dir)) = (core.node().published().durable().get(), core.files());
+    let scan = scan(fs, &dir.wal).await.ok()?;
+    let mut committed = (scan.first_index()?..=commit).filter_map(|index| scan.at(index));
+    let oldest = committed.find(|position| position.has_fingerprint())?;
+    let theirs = history(
+        core.peer_client(),
+        core.header().cluster_id,
+        peer,
+        oldest.index,
+    );
+    let anchor = theirs.await.ok()?.and_then(|theirs| theirs.anchor);
+    Some(anchor.is_some_and(|anchor| scan.compare(anchor) == Overlap::Different))
+}

@@ -31,6 +31,17 @@ pub(super) async fn confirm(core: &Core, compared: &Comparison) -> Result<(), &'
             "this member's history began with a restore, and it may have the only copy of the restored data",
         );
     }
+    for donor in &donors {
+        match logs::began_differently(core, donor).await {
+            Some(false) => {}
+            Some(true) => {
+                return Err(
+                    "the quorum's log began with other entries, as after a second bootstrap, so this member may have the only copy of the earlier data",
+                );
+            }
+            None => return Err("a log could not be read"),
+        }
+    }
     // Every record of a restore can be lost, but its revisions are in the database itself.
     let own = compared.own.digest.revision;
     if compared

@@ -2,9 +2,9 @@
 use varve_mvcc::schema::KEY;
 
 use super::donors::put_row;
-use super::group::{Group, wait_for};
+use super::group::{Group, field, wait_for};
 use super::old_members::{record, with_lineage};
-use super::operator::{alter, restore, save, value, wait_logged};
+use super::operator::{alter, restore, save, value, wait_logged, wipe};
 use super::repair::{VALUE, assert_serves_the_value, cluster, stop_and_corrupt};
 use crate::harness::binary;
 
@@ -96,6 +96,45 @@ fn a_member_with_a_higher_revision_than_the_quorum_keeps_its_data() {
     group.restart(2);
     assert_alerts(&group, 2, "has a higher revision than the quorum");
     assert_eq!(value(&group, 2, "k"), "only");
+    assert_eq!(starts(&group, 2), 1);
+}
+
+/// Raft accepts the survivor's log because its last entry has the same term and index as one of the new leader's.
+#[test]
+fn the_survivor_of_a_second_bootstrap_keeps_its_data() {
+    const TERM: u64 = 8;
+    let write_in_term = |group: &Group, count: usize| {
+        let term = || {
+            field(
+                &group.ctl(&[0], &["endpoint", "status", "-w", "json"]),
+                "raftTerm",
+            )
+        };
+        while term().unwrap() < TERM {
+            let leader = group.leader();
+            let next = usize::from(leader == 0);
+            group.ctl(&[leader], &["move-leader", &group.id(leader, next)]);
+            group.ctl(&[0], &["get", "account"]);
+        }
+        for n in 0..count {
+            group.ctl(&[0], &["put", &format!("key{n}"), "x"]);
+        }
+        group.equal_hashes();
+        assert_eq!(term(), Some(TERM));
+    };
+    let mut group = cluster(3, &["--backend=btree", "--election-timeout=5000"]);
+    write_in_term(&group, 5);
+    group.seats.iter_mut().rev().for_each(|seat| seat.kill());
+    for seat in [0, 1] {
+        wipe(&mut group, seat);
+        group.start(seat, &[0, 1, 2], "new");
+    }
+    group.wait_healthy(0);
+    write_in_term(&group, 25);
+    std::fs::write(group.seats[2].log(), "").unwrap();
+    group.restart(2);
+    assert_alerts(&group, 2, "the quorum's log began with other entries");
+    assert_eq!(value(&group, 2, "account"), VALUE);
     assert_eq!(starts(&group, 2), 1);
 }
 
