@@ -399,6 +399,16 @@ impl Config {
         Some(error.next_step()?.for_member(&self.subject()))
     }
 
+    /// The same for programs: the codes of the advice and of its remedy, and that remedy's command or flag.
+    #[doc(hidden)]
+    pub fn remedy(&self, step: Option<advice::Advice>) -> [Option<String>; 3] {
+        [
+            step.map(|it| it.code.to_owned()),
+            step.and_then(|it| it.remedy).map(advice::Remedy::code),
+            step.and_then(|it| it.command(&self.subject())),
+        ]
+    }
+
     /// Every flag, and what is other than in etcd.
     pub(crate) fn command_line() -> clap::Command {
         Flags::command()

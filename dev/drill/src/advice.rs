@@ -1,6 +1,9 @@
-//! Interprets a server's exit, and extracts the steps that an operator would take from its fatal log record, and from
-//! the runbook that it names.
+//! Interprets a server's exit, and the steps that its last log record recommends to an operator.
 
+mod logged;
+mod prose;
+
+use std::fmt;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::PathBuf;
 use std::process::ExitStatus;
@@ -11,15 +14,6 @@ use varve_testkit::Signal;
 use crate::finding::Symptom;
 
 const PANIC: &str = "panicked at";
-const DATABASE: &str = "Database corruption";
-const WAL: &str = "WAL corruption";
-const REPLACEMENT: &str = "Replace a failed member";
-const RECOVERY: &str = "Recover a cluster";
-/// The runbook of 0.4 and earlier.
-const QUORUM_LOSS: &str = "Recovering from quorum loss";
-const DIFFERENT_DATA: &str = "Members have different data";
-/// The guide's step for a cluster without an intact member.
-const RESTORE_DATABASE: &str = "varveutl snapshot restore DATA_DIR --skip-hash-check --bump-revision 1000000000 --mark-compacted";
 const ABOUT_FILES: [&str; 7] = [
     "the database is missing or empty",
     "the database is older than",
@@ -30,20 +24,54 @@ const ABOUT_FILES: [&str; 7] = [
     "has a database, but no WAL",
 ];
 
-/// Returns the `error` and `advice` fields of the last fatal record in `log`.
-pub(crate) fn fatal_message(log: &str) -> Option<String> {
+/// Why a member does not serve.
+#[derive(Debug, Default)]
+pub(crate) struct Message {
+    pub(crate) text: String,
+    pub(crate) advice: Advice,
+}
+
+impl Message {
+    fn new(record: &Value, cause: &str) -> Self {
+        let advice = record["advice"].as_str();
+        let text = advice.map_or_else(|| cause.to_owned(), |advice| format!("{cause}. {advice}"));
+        Self {
+            advice: Advice::logged(record).unwrap_or_else(|| Advice::parse(&text)),
+            text,
+        }
+    }
+
+    /// The member's own files prevent its start, whatever its peers have.
+    pub(crate) fn blames_files(&self) -> bool {
+        ABOUT_FILES.iter().any(|text| self.text.contains(text))
+    }
+
+    /// The member refuses to vote, and needs a quorum of its peers to be replaced.
+    pub(crate) fn awaits_quorum(&self) -> bool {
+        self.text.contains("The other members have no quorum")
+            || self.text.contains("has already been bootstrapped")
+    }
+}
+
+impl fmt::Display for Message {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Reads the last fatal record in `log`.
+pub(crate) fn fatal_message(log: &str) -> Option<Message> {
     let records = log
         .lines()
         .filter_map(|line| serde_json::from_str(line).ok());
     let record: Value = records
         .rev()
         .find(|record: &Value| record["level"] == "fatal")?;
-    let (error, advice) = (record["error"].as_str()?, record["advice"].as_str());
-    Some(advice.map_or_else(|| error.to_owned(), |advice| format!("{error}. {advice}")))
+    Some(Message::new(&record, record["error"].as_str()?))
 }
 
-/// Returns the `reason` and `advice` fields that a member logs while it waits for its peers instead of starting.
-pub(crate) fn waiting_message(log: &str) -> Option<String> {
+/// Reads the record that a member logs while it waits for its peers instead of starting.
+pub(crate) fn waiting_message(log: &str) -> Option<Message> {
     let records = log
         .lines()
         .rev()
@@ -51,8 +79,8 @@ pub(crate) fn waiting_message(log: &str) -> Option<String> {
     // A member that starts logs its progress at this level.
     let mut latest = records.take_while(|record| record["level"] != "info");
     latest.find_map(|record| {
-        let (reason, advice) = (record["reason"].as_str()?, record["advice"].as_str()?);
-        Some(format!("{reason}. {advice}"))
+        record["advice"].as_str()?;
+        Some(Message::new(&record, record["reason"].as_str()?))
     })
 }
 
@@ -94,85 +122,23 @@ pub(crate) struct Advice {
     pub(crate) force: bool,
     /// The message says how to create a cluster without its missing members.
     pub(crate) bootstrap: bool,
-    /// The member refuses to vote, and needs a quorum of its peers to be replaced.
-    pub(crate) awaits_quorum: bool,
+    /// The remedy is to add `--auto-rejoin`.
+    pub(crate) rejoin: bool,
+    /// The shell command that moves the member's files aside before its replacement.
+    pub(crate) move_command: Option<String>,
+    /// The runbook ends with `varve recover` on the member that has the best data.
+    pub(crate) starts_over: bool,
     /// The runbook ends with the restore of a backup.
     pub(crate) backup: bool,
     pub(crate) salvage: bool,
     /// The message recommends `varveutl repair`, which is not among the `commands`.
     pub(crate) repair: bool,
-    /// The member's own files prevent its start, whatever its peers have.
-    pub(crate) blames_files: bool,
     /// The first of several timelines, from which the operator has to choose the `NAME` in a command.
     pub(crate) timeline: Option<String>,
     /// The shell command that prints a plan of `varve recover`.
     pub(crate) recover: Option<String>,
     /// Complete `varveutl` commands. A runbook's has the placeholder `DATA_DIR`.
     pub(crate) commands: Vec<Vec<String>>,
-}
-
-impl Advice {
-    pub(crate) fn parse(message: &str) -> Self {
-        let names = |runbook: &str| message.contains(&format!("See '{runbook}'"));
-        // These runbooks end with a new cluster from the best data that is left.
-        let starts_over = [RECOVERY, QUORUM_LOSS, REPLACEMENT, DIFFERENT_DATA]
-            .into_iter()
-            .any(names);
-        let (prose, command) = message
-            .split_once("Next command: ")
-            .or_else(|| message.split_once("Next command, only if no other members can form a quorum or have later writes: "))
-            .unwrap_or((message, ""));
-        let words: Vec<_> = prose.split_whitespace().collect();
-        let mut advice = Self {
-            replace: message.contains("start it with --join") || names(REPLACEMENT),
-            start_empty: message.contains("start it empty"),
-            stop_old: message.contains("stop the old members"),
-            force: message.contains("--force-new-cluster") || starts_over,
-            bootstrap: message.contains("once with --auto-rejoin=false"),
-            awaits_quorum: message.contains("The other members have no quorum")
-                || message.contains("has already been bootstrapped"),
-            backup: starts_over || names(DATABASE) || message.contains("repeat the restore"),
-            salvage: [DATABASE, WAL, DIFFERENT_DATA].into_iter().any(names),
-            blames_files: ABOUT_FILES.iter().any(|text| message.contains(text)),
-            timeline: message
-                .split_once("this member's data (")
-                .filter(|_| message.contains("--timeline NAME"))
-                .and_then(|(_, list)| Some(list.split_once(':')?.0.to_owned())),
-            recover: command
-                .contains("varve recover")
-                .then(|| command.to_owned()),
-            ..Self::default()
-        };
-        for (index, word) in words.iter().enumerate() {
-            let rest = &words[index..];
-            if bare(word).eq_ignore_ascii_case("move")
-                && let Some(end) = rest.iter().take(8).position(|word| bare(word) == "aside")
-            {
-                let paths = rest[..end].iter().map(|word| bare(word));
-                advice.move_aside.extend(
-                    paths
-                        .filter(|word| word.starts_with('/'))
-                        .map(PathBuf::from),
-                );
-            }
-        }
-        let command = if starts_over || message.contains("prints the --to-index to add") {
-            RESTORE_DATABASE
-        } else {
-            command
-        };
-        if command.starts_with("varveutl repair ") {
-            advice.repair = true;
-        } else if command.starts_with("varveutl ") {
-            advice.commands.extend(shlex::split(command));
-        }
-        advice
-    }
-}
-
-fn bare(word: &str) -> &str {
-    word.trim_start_matches(['`', '('])
-        .trim_end_matches(['`', ')', '.', ',', ';', ':'])
 }
 
 #[cfg(test)]
@@ -184,7 +150,7 @@ mod tests {
         let fatal = r#"{"level":"fatal","error":"broken","advice":"fix it"}"#;
         let warning = r#"{"level":"warn","error":"slow"}"#;
         let log = format!("{fatal}\n{warning}");
-        assert_eq!(fatal_message(&log).unwrap(), "broken. fix it");
+        assert_eq!(fatal_message(&log).unwrap().text, "broken. fix it");
         let (silent, crash) = (Some(Symptom::NoFatalMessage), Some(Symptom::Crash));
         for (raw, log, expected) in [
             (1 << 8, log.as_str(), None),
@@ -210,9 +176,12 @@ mod tests {
     #[test]
     fn a_member_that_has_started_no_longer_waits() {
         let waiting = r#"{"level":"warn","reason":"no quorum","advice":"start them"}"#;
-        assert_eq!(waiting_message(waiting).unwrap(), "no quorum. start them");
+        assert_eq!(
+            waiting_message(waiting).unwrap().text,
+            "no quorum. start them"
+        );
         let started = r#"{"level":"info","msg":"ready"}"#;
-        assert_eq!(waiting_message(&format!("{waiting}\n{started}")), None);
+        assert!(waiting_message(&format!("{waiting}\n{started}")).is_none());
     }
 
     #[test]
@@ -224,29 +193,5 @@ mod tests {
         }
         assert_eq!(symptom(Signal::ABORT.as_raw(), ""), Some(Symptom::Crash));
         assert_eq!(symptom(1 << 8, ""), Some(Symptom::NoFatalMessage));
-    }
-
-    #[test]
-    fn commands_are_separated_from_prose() {
-        let advice = Advice::parse(
-            "Move /d/wal and /d/snap aside. See 'WAL corruption' in the guide. Next command: varveutl snapshot restore '/d d'",
-        );
-        assert_eq!(
-            advice.commands,
-            [["varveutl", "snapshot", "restore", "/d d"]]
-        );
-        assert_eq!(advice.move_aside, ["/d/wal", "/d/snap"].map(PathBuf::from));
-        assert!(advice.salvage && !advice.replace && !advice.force && !advice.backup);
-        let advice = Advice::parse("no quorum. See 'Recovering from quorum loss' in the guide");
-        assert!(advice.force && advice.backup && advice.commands.len() == 1);
-        assert_eq!(advice.recover, None);
-        let advice = Advice::parse(
-            "run varve recover. See 'Recover a cluster' in the guide. Next command: cd /d && varve recover --name=a",
-        );
-        assert_eq!(advice.recover.unwrap(), "cd /d && varve recover --name=a");
-        let advice = Advice::parse(
-            "no source for the database. Next command: varveutl repair --data-dir /d",
-        );
-        assert!(advice.repair && advice.blames_files && advice.commands.is_empty());
     }
 }

@@ -36,16 +36,20 @@ pub(crate) struct Totals {
     pub(crate) errors: usize,
 }
 
-impl Campaign {
-    /// Runs plans, each with a label that is usable as a directory name.
-    pub(crate) fn run(&self, plans: impl Iterator<Item = (String, Plan)> + Send) -> Totals {
-        let (plans, totals) = (Mutex::new(plans), Mutex::new(Totals::default()));
-        let next = || plans.lock().next().filter(|_| self.has_time());
+impl Totals {
+    /// Runs `jobs` plans at a time. `try_plan` returns whether the plan passed.
+    pub(crate) fn of<P>(
+        plans: impl Iterator<Item = (String, P)> + Send,
+        jobs: usize,
+        try_plan: impl Fn(&str, P) -> Result<bool> + Sync,
+    ) -> Self {
+        let (plans, totals) = (Mutex::new(plans), Mutex::new(Self::default()));
+        let next = || plans.lock().next();
         thread::scope(|scope| {
-            for _ in 0..self.jobs {
+            for _ in 0..jobs {
                 scope.spawn(|| {
                     while let Some((label, plan)) = next() {
-                        match self.try_plan(&label, plan) {
+                        match try_plan(&label, plan) {
                             Ok(true) => totals.lock().passed += 1,
                             Ok(false) => totals.lock().failed += 1,
                             Err(error) => {
@@ -58,6 +62,14 @@ impl Campaign {
             }
         });
         totals.into_inner()
+    }
+}
+
+impl Campaign {
+    /// Runs plans, each with a label that is usable as a directory name.
+    pub(crate) fn run(&self, plans: impl Iterator<Item = (String, Plan)> + Send) -> Totals {
+        let plans = plans.take_while(|_| self.has_time());
+        Totals::of(plans, self.jobs, |label, plan| self.try_plan(label, plan))
     }
 
     fn has_time(&self) -> bool {

@@ -1,12 +1,10 @@
-//! Runs many plans concurrently, and reports each.
+//! Runs many plans of disasters, and reports each.
 
 use std::fs;
 use std::path::Path;
-use std::thread;
 use std::time::Instant;
 
 use anyhow::Result;
-use parking_lot::Mutex;
 
 use crate::campaign::Totals;
 use crate::disaster::Plan;
@@ -21,25 +19,9 @@ pub(crate) fn run_all(
     jobs: usize,
     keep_logs: bool,
 ) -> Totals {
-    let (plans, totals) = (Mutex::new(plans.iter()), Mutex::new(Totals::default()));
-    let next = || plans.lock().next();
-    thread::scope(|scope| {
-        for _ in 0..jobs {
-            scope.spawn(|| {
-                while let Some((label, plan)) = next() {
-                    match try_plan(label, plan, server, &output.join(label), keep_logs) {
-                        Ok(true) => totals.lock().passed += 1,
-                        Ok(false) => totals.lock().failed += 1,
-                        Err(error) => {
-                            println!("{label}: ERROR: {error:#}");
-                            totals.lock().errors += 1;
-                        }
-                    }
-                }
-            });
-        }
-    });
-    totals.into_inner()
+    Totals::of(plans.iter().cloned(), jobs, |label, plan| {
+        try_plan(label, &plan, server, &output.join(label), keep_logs)
+    })
 }
 
 /// Returns whether the plan passed.

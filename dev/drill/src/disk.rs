@@ -12,7 +12,7 @@ use crate::programs::run;
 
 const SIZE: &str = "size=2g";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Disk {
     pub(crate) root: PathBuf,
     pub(crate) data: PathBuf,

@@ -7,15 +7,21 @@ use crate::shell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Advice {
+    /// The name of its constant, which the log has for programs.
+    pub code: &'static str,
     pub text: &'static str,
     pub remedy: Option<Remedy>,
 }
 
 impl Advice {
+    /// The remedy's shell command or flag, if it has one for `member`.
+    pub fn command(self, member: &Subject) -> Option<String> {
+        Some(self.remedy?.command(member)).filter(|command| !command.is_empty())
+    }
+
     /// The text, followed by the remedy for `member`. The command comes last, so that no punctuation is copied with it.
     pub fn for_member(self, member: &Subject) -> String {
-        let command = self.remedy.map(|remedy| remedy.command(member));
-        match command.filter(|command| !command.is_empty()) {
+        match self.command(member) {
             None => self.text.to_owned(),
             Some(flag) if flag.starts_with("--") => {
                 format!("{}. {}", self.text, enable(&flag, member))
@@ -40,10 +46,12 @@ macro_rules! advice {
     ($($runbook:literal { $($name:ident $(=> $remedy:ident)?: $($text:expr),+;)+ })+) => {
         $($(
             pub const $name: Advice = Advice {
+                code: stringify!($name),
                 text: concat!($($text,)+ ". See '", $runbook, "' in the guide"),
                 remedy: advice!(@remedy $($remedy)?),
             };
         )+)+
+        pub const ALL: &[Advice] = &[$($($name),+),+];
         /// The headings in the guide that the messages name.
         pub const RUNBOOKS: &[&str] = &[$($runbook),+];
     };
@@ -136,6 +144,8 @@ advice! {
             next step. Otherwise, ", say!(recover);
         FINISH_RECOVERY => Recover: "run varve recover again with this member's settings. To keep the old data instead, delete \
             that directory, but only if it has no file named plan";
+        FOLLOWING: "start the recovered member and the others that its plan lists. If it does not list this member, add --join. \
+            After another recovery, run varve recover --follow again. To create an empty cluster instead, delete that file";
         UNCONFIRMED_BOOTSTRAP: say!(if_unmounted), "The other members have no quorum: start them. With --auto-rejoin, a new \
             cluster needs all of its members, because one that is down could have data. To create an empty cluster without it, \
             start the empty members once with --auto-rejoin=false. If an earlier cluster had these members, first change \

@@ -73,6 +73,11 @@ pub struct Subject {
 }
 
 impl Remedy {
+    /// Its name in the log.
+    pub fn code(self) -> String {
+        format!("{self:?}")
+    }
+
     /// The command of a remedy that needs to know nothing about a member.
     pub fn for_cluster(self) -> String {
         self.command(&Subject::default())

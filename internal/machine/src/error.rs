@@ -108,7 +108,7 @@ pub enum StartError {
         /// What an operator can do in this state.
         advice: &'static str,
         #[doc(hidden)]
-        remedy: Option<Remedy>,
+        step: Advice,
     },
     /// Something else.
     #[error("{0}")]
@@ -122,7 +122,7 @@ impl StartError {
             cause: cause.map(Box::new),
             reason,
             advice: advice.text,
-            remedy: advice.remedy,
+            step: advice,
         }
     }
 
@@ -144,13 +144,8 @@ impl StartError {
     /// The advice with its remedy.
     #[doc(hidden)]
     pub fn next_step(&self) -> Option<Advice> {
-        if let &Self::Unrecovered {
-            advice: text,
-            remedy,
-            ..
-        } = self
-        {
-            Some(Advice { text, remedy })
+        if let Self::Unrecovered { step, .. } = self {
+            Some(*step)
         } else if self.is_database_damage() {
             Some(advice::DATABASE_DAMAGE)
         } else {

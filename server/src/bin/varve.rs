@@ -230,7 +230,8 @@ fn start(run: Run) -> ExitCode {
         }
         Err(e) => {
             let advice = config.advise(e);
-            tracing::error!(target: FATAL, error = %e, advice, "server exited with an error");
+            let [advice_code, remedy, remedy_command] = config.remedy(e.next_step());
+            tracing::error!(target: FATAL, error = %e, advice, advice_code, remedy, remedy_command, "server exited with an error");
             if varve_server::restart_may_help(&config, e, began.elapsed()) {
                 ExitCode::FAILURE
             } else {

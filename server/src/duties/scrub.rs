@@ -125,6 +125,7 @@ async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>, restart_from:
             difference,
             reason,
             advice = advice::SCRUB_DIFFERS.text,
+            advice_code = advice::SCRUB_DIFFERS.code,
             "this member's data differs from a quorum's and cannot be repaired; continuing"
         ),
         _ => {

@@ -51,8 +51,9 @@ impl Core {
             let _compressing = compressing;
             engine.compress()
         });
-        let warn = |error: &_| tracing::warn!(%error, "failed to compress the database");
-        compressed.await.ok()?.inspect_err(warn).ok()
+        let warn = |error: &dyn std::error::Error| tracing::warn!(%error, "failed to compress the database");
+        let outcome = compressed.await.inspect_err(|error| warn(error)).ok()?;
+        outcome.inspect_err(|error| warn(error)).ok()
     }
 
     /// Whether a write of `cost` bytes stays below `limit`, if necessary after compressing the database.

@@ -89,7 +89,7 @@ impl Timelines {
         if histories.len() > 1 {
             cause += ". To choose one of them, add --timeline NAME to varve recover";
         }
-        refuse_with_recovery(&cause, config)
+        refuse_with_recovery(&cause)
     }
 
     /// Restores the member's own timeline into its empty directory.
@@ -107,7 +107,7 @@ impl Timelines {
                 // It may be a mount point.
                 Err(error) => format!("failed to remove {}: {error}", path.display()),
             };
-            return Err(refuse_with_recovery(&cause, config));
+            return Err(refuse_with_recovery(&cause));
         }
 
         tracing::info!(
@@ -128,7 +128,7 @@ impl Timelines {
             .and_then(|mut chain| {
                 restore_archive(fs, &mut chain, &place, identity, options, &mut |_| ())
             })
-            .map_err(|error| refuse_with_recovery(&error, config))?;
+            .map_err(|error| refuse_with_recovery(&error))?;
         if let Some(engine) = config.engine.filter(|engine| *engine != EngineKind::Btree) {
             let database = Database::find(fs, &dir.snap, None, files.options.clone())?;
             database.convert(engine, &mut |_| ())?;
@@ -157,16 +157,19 @@ fn identify(config: &Config) -> (Option<Identity>, Writer) {
     (identity, Writer::new(0, id, name, token))
 }
 
-fn refuse_with_recovery(cause: &dyn std::fmt::Display, config: &Config) -> StartError {
-    let advice = advice::RECOVER.for_member(&config.subject());
-    refuse(cause, &format!("To keep the data: {advice}"))
+fn refuse_with_recovery(cause: &dyn std::fmt::Display) -> StartError {
+    StartError::unrecovered(None, describe(cause), advice::RECOVER)
 }
 
 fn refuse(cause: &dyn std::fmt::Display, advice: &str) -> StartError {
-    StartError::Other(format!(
+    StartError::Other(format!("{}. {advice}", describe(cause)))
+}
+
+fn describe(cause: &dyn std::fmt::Display) -> String {
+    format!(
         "the data directory is empty, and automatic restore from the archive failed: {cause}. To start a new, empty \
-         cluster, use another --archive URL. {advice}"
-    ))
+         cluster, use another --archive URL"
+    )
 }
 
 /// Lists the archive, repeatedly if a heartbeat could show that a history belongs to other members.

@@ -265,13 +265,10 @@ impl<'a> Operator<'a> {
         Ok(output)
     }
 
-    /// Runs the command on a stopped member that still has its old files, once the recovered one has started.
+    /// Runs the command on a stopped member that is to join, once the recovered one has started.
     pub(super) fn join(&mut self, cluster: &Cluster, at: usize) -> Result<()> {
-        if self.disaster.fates[at] == Fate::Lost {
-            return Ok(());
-        }
         let before = Contents::of_member(cluster, at);
-        let (status, plan) = print_plan(cluster, at, &[""; 0])?;
+        let (status, plan) = print_plan(cluster, at, &["--follow"])?;
         let is_join = status.success() && planned_end(&plan).is_none();
         Check::Procedure.require(
             is_join,

@@ -5,7 +5,7 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::World;
-use crate::advice::Advice;
+use crate::advice::{Advice, Message};
 use crate::finding::Symptom;
 use crate::member::{Harms, Member, Program};
 use crate::plan::Name;
@@ -59,10 +59,10 @@ impl World {
     }
 
     /// Call this after an exit with `message`.
-    pub(super) fn verify_refused(&self, name: Name, message: &str) {
+    pub(super) fn verify_refused(&self, name: Name, message: &Message) {
         let member = &self.members[&name];
         if self.has_own_tools(name)
-            && Advice::parse(message).blames_files
+            && message.blames_files()
             && !member.has_deleted_files
             && self.utl(name, &["verify"]).is_ok()
         {

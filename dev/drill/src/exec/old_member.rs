@@ -7,7 +7,7 @@ use memchr::memmem;
 
 use super::operator::LATER_WRITES;
 use super::{DEADLINE, World};
-use crate::advice::Advice;
+use crate::advice::Message;
 use crate::files;
 use crate::finding::Symptom;
 use crate::member::Contents;
@@ -81,8 +81,8 @@ impl World {
         let deadline = Instant::now() + DEADLINE;
         let serves = self.await_service(old, deadline)?;
         // etcd's initial corruption check runs first if it is enabled, and also stops the member.
-        let is_advised = |message: String| {
-            Advice::parse(&message).replace || message.contains("found data inconsistency")
+        let is_advised = |message: Message| {
+            message.advice.replace || message.text.contains("found data inconsistency")
         };
         if serves || self.members[&old].is_awake() || !self.message(old).is_some_and(is_advised) {
             let text = format!("{old} was left out of a restore, and does not exit with advice");

@@ -163,7 +163,7 @@ impl World {
         entries.join(",")
     }
 
-    fn command(&self, name: Name, client_url: &str) -> Command {
+    pub(super) fn command(&self, name: Name, client_url: &str) -> Command {
         let (member, settings) = (&self.members[&name], &self.settings);
         let (config, disk) = (&member.config, &member.disk);
         let server = self.server(member);

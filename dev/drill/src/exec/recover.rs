@@ -8,7 +8,7 @@ use anyhow::Result;
 use super::observe::PROBE;
 use super::offline::Repair;
 use super::{DEADLINE, LONG_WAIT, REQUEST, SHORT_DEADLINE, STARTS, World};
-use crate::advice::{Advice, fatal_message, waiting_message};
+use crate::advice::{Advice, Message, fatal_message, waiting_message};
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Member};
 use crate::model::{HistoryId, Source};
@@ -81,7 +81,7 @@ impl World {
             }
         }
         for &name in &names {
-            let advice = Advice::parse(&self.message(name).unwrap_or_default());
+            let advice = self.advice(name);
             // A corrupt database must heal by itself while there is a source.
             if self.members[&name].contents.harm.database_lost {
                 self.repair(name, &advice)?;
@@ -190,7 +190,7 @@ impl World {
             let mut serving = self.await_outcomes(&others, timeout)?;
             let is_held = |name: &Name| {
                 self.message(*name)
-                    .is_some_and(|message| message.contains("may only be mounted late"))
+                    .is_some_and(|message| message.text.contains("may only be mounted late"))
             };
             if others.iter().any(is_held) {
                 serving = self.await_outcomes(&others, REPLACEMENT_HOLD + timeout)?;
@@ -238,7 +238,7 @@ impl World {
         }
         let mut has_moved = false;
         for &name in voters {
-            let advice = Advice::parse(&self.message(name).unwrap_or_default());
+            let advice = self.advice(name);
             has_moved |= self.repair(name, &advice)? == Repair::Applied
                 || self.move_aside(name, &advice.move_aside)?
                 || self.confirm_bootstrap(name, &advice)?;
@@ -281,9 +281,9 @@ impl World {
 
     fn voter_log(&self, name: Name) -> VoterLog {
         let Member { contents, disk, .. } = &self.members[&name];
-        let advice = Advice::parse(&self.message(name).unwrap_or_default());
+        let message = self.message(name).unwrap_or_default();
         // A member that has served since the loss has caught up.
-        let refuses = advice.awaits_quorum && contents.last_read.is_none();
+        let refuses = message.awaits_quorum() && contents.last_read.is_none();
         match (contents.harm.log, refuses) {
             (false, _) => VoterLog::Complete,
             (true, false) => VoterLog::Other,
@@ -388,12 +388,16 @@ impl World {
         !history.forgeries.is_empty() && error.contains("etcdserver: corrupt cluster")
     }
 
-    pub(super) fn message(&self, name: Name) -> Option<String> {
+    pub(super) fn message(&self, name: Name) -> Option<Message> {
         let member = &self.members[&name];
         match &member.running {
             Some(running) => waiting_message(&running.process.output()),
             None => fatal_message(&member.last_exit.as_ref()?.1),
         }
+    }
+
+    pub(super) fn advice(&self, name: Name) -> Advice {
+        self.message(name).unwrap_or_default().advice
     }
 
     pub(super) fn condition(&self, name: Name) -> String {

@@ -46,7 +46,7 @@ impl World {
             return Ok(());
         }
         let advice = match message.filter(|_| self.is_under_test(name)) {
-            Some(message) => Advice::parse(&message),
+            Some(message) => message.advice,
             None => Advice {
                 replace: true,
                 force: true,
@@ -95,7 +95,7 @@ impl World {
                 && self.members[&name].is_awake()
                 && self.message(name).is_none()
             {}
-            if Advice::parse(&self.message(name).unwrap_or_default()) != Advice::default() {
+            if self.advice(name) != Advice::default() {
                 break;
             }
         }
@@ -142,7 +142,7 @@ impl World {
             Repair::Applied if !self.await_outcomes(&[name], DEADLINE)?.is_empty() => {
                 return Ok(Some((format!("ran varveutl repair on {name}"), name)));
             }
-            Repair::Applied => Advice::parse(&self.message(name).unwrap_or_default()),
+            Repair::Applied => self.advice(name),
             repair => Advice {
                 backup: advice.backup || repair == Repair::NeedsBackup,
                 ..advice.clone()
@@ -156,7 +156,10 @@ impl World {
             return Ok(Some((format!("moved files of {name} aside"), name)));
         }
         if advice.replace && !self.settle(&peers)?.is_empty() {
-            self.replace(name)?;
+            if advice.rejoin {
+                return self.enable_rejoin(name);
+            }
+            self.replace_as_advised(name, advice)?;
             return Ok(Some((
                 format!("removed {name} and added it again with an empty directory"),
                 name,
@@ -196,11 +199,11 @@ impl World {
                 survivor,
             )));
         }
-        if let Some(command) = &advice.recover
+        if let Some((source, command)) = self.recovery(name, &peers, advice)
             // Nothing excuses a failure on an intact database.
-            && (self.run_recover(name, &peers, command, advice)? || self.has_database(name))
+            && (self.run_recover(source, &peers, &command, advice)? || self.has_database(source))
         {
-            return Ok(Some((format!("ran varve recover on {name}"), name)));
+            return Ok(Some((format!("ran varve recover on {source}"), source)));
         }
         // Where a backup is the alternative, the commands are for a member whose database is intact.
         let source = if advice.backup {
@@ -229,6 +232,60 @@ impl World {
             return Ok(ran);
         }
         Ok(None)
+    }
+
+    /// The member may then need more help, but not the same again.
+    fn enable_rejoin(&mut self, name: Name) -> Result<Option<(String, Name)>> {
+        self.stop(name)?;
+        self.member(name).config.auto_rejoin = true;
+        self.launch(name)?;
+        let is_done = !self.await_outcomes(&[name], DEADLINE)?.is_empty();
+        match self.message(name) {
+            Some(next) if !is_done && !next.advice.rejoin => self.follow(name, &next.advice),
+            _ => Ok(Some((format!("added --auto-rejoin to {name}"), name))),
+        }
+    }
+
+    /// The replacement gets another disk, so the command that empties the old one can run last, and is checked there.
+    fn replace_as_advised(&mut self, name: Name, advice: &Advice) -> Result<()> {
+        let Some(command) = &advice.move_command else {
+            return self.replace(name);
+        };
+        let disk = self.members[&name].disk.clone();
+        self.replace(name)?;
+        let result = run(Command::new("sh").args(["-c", command]));
+        let left = [disk.files(File::Wal), disk.files(File::Database)].concat();
+        if !disk.has_fault() && (result.is_err() || !left.is_empty()) {
+            let text = format!("`{command}` leaves {left:?}: {result:?}");
+            self.report(
+                5,
+                Symptom::AdviceFailed,
+                self.members[&name].history(),
+                text,
+            );
+        }
+        Ok(())
+    }
+
+    /// Where to run `varve recover`, and how. The runbook prefers a member that has data.
+    fn recovery(&mut self, name: Name, peers: &[Name], advice: &Advice) -> Option<(Name, String)> {
+        let mut candidates = [name].into_iter().chain(peers.iter().copied());
+        let source = candidates.find(|it| advice.starts_over && self.has_database(*it));
+        match (source, &advice.recover) {
+            (source, Some(command)) if source.is_none_or(|it| it == name) => {
+                Some((name, command.clone()))
+            }
+            (source, _) => {
+                let config = &mut self.member(source?).config;
+                (config.program, config.force) = (Program::Server, false);
+                let start = self.command(source?, "http://127.0.0.1:2379");
+                let flags: Vec<_> = start.get_args().filter_map(|it| it.to_str()).collect();
+                Some((
+                    source?,
+                    format!("varve recover {}", shlex::try_join(flags).ok()?),
+                ))
+            }
+        }
     }
 
     fn has_database(&self, name: Name) -> bool {

@@ -45,7 +45,7 @@ impl World {
             let history = self.members[&name].history();
             let cause = self
                 .message(name)
-                .unwrap_or_else(|| "no fatal message".to_owned());
+                .map_or_else(|| "no fatal message".to_owned(), |it| it.text);
             let text =
                 format!("{name} has free pages, but accepts no writes on a full disk: {cause}");
             self.history(history).cases.insert(Case::FullDisk);

@@ -17,6 +17,8 @@ impl Plain {
         match name {
             "error" => self.error = format!(": {value}"),
             "advice" => self.advice = format!("\n  advice: {value}"),
+            // These repeat the advice for programs.
+            "advice_code" | "remedy" | "remedy_command" => {}
             _ => self
                 .details
                 .push(format!("{}={value}", name.replace('_', "-"))),

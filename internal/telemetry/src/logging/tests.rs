@@ -167,7 +167,7 @@ fn plain_text_has_the_marked_lines_the_problems_and_their_advice() {
             count = 3,
             "rejected \x07"
         );
-        tracing::error!(target: FATAL, error = "disk full", advice = "free space. Next command: df", "stopped");
+        tracing::error!(target: FATAL, error = "disk full", advice = "free space. Next command: df", remedy_command = "df", "stopped");
     };
     let lines = logged(LogLevel::Warn, LogFormat::Plain, log);
     let (time, warning) = lines[1].split_once(' ').unwrap();
