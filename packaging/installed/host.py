@@ -34,6 +34,7 @@ RECOVERY = ("recovery.md", "With the packaged service")
 
 class Host(Shell):
     def __init__(self, test: unittest.TestCase) -> None:
+        self.recovery_commands = 0
         self.root = Path(test.enterContext(tempfile.TemporaryDirectory(dir="/tmp")))
         test.addCleanup(OUTSIDE.run, f"umount -l {self.root}")
         subprocess.run([Path(__file__).with_name("make-root"), self.root, str(ROOT_ID)], check=True)
@@ -98,17 +99,20 @@ class Host(Shell):
         return self.run(BUILT + block(page, heading, index))
 
     def stop_for_recovery(self) -> None:
+        self.recovery_commands += 1
         self.follow(*RECOVERY)
 
-    def apply_and_start(self, plan: str) -> None:
-        self.run(plan.partition("Next command: ")[2])
-        self.follow(*RECOVERY, 2)
+    def run_with_plan(self, command: str) -> None:
+        """Runs a command of the recovery runbook, and any next command that it prints."""
+        while command:
+            self.recovery_commands += 1
+            command = self.run(command).partition("Next command: ")[2]
 
     def recover_stopped(self, arguments: str = "") -> None:
-        self.apply_and_start(self.run(f"{block(*RECOVERY, 1).rstrip()} {arguments}"))
+        self.run_with_plan(f"{block(*RECOVERY, 1).rstrip()} {arguments}")
 
     def join_recovered(self) -> None:
-        self.apply_and_start(self.follow(*RECOVERY, 3))
+        self.run_with_plan(block(*RECOVERY, 2))
 
     def recover(self, arguments: str = "") -> None:
         """Follows the guide on a single member."""

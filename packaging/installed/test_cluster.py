@@ -96,15 +96,19 @@ class Cluster(unittest.TestCase):
         for lost, arguments, added in rounds:
             # The API server caches this object, which the recovered cluster lacks.
             create("lost")
-            for host in self.hosts.values():
-                host.stop_for_recovery()
-            for name in lost:
-                # A new disk belongs to root.
-                self.hosts[name].run("rm -r /var/lib/varve/default; mkdir -p /var/lib/varve/default/lost+found")
-            self.hosts["b"].fails("varve recover --service --follow", "no recovered member responds")
+            for name, host in self.hosts.items():
+                host.recovery_commands = 0
+                if name in lost:
+                    # A lost machine needs no stop, and its new disk belongs to root.
+                    host.run("systemctl stop varve; cd /var/lib/varve; rm -r default; mkdir -p default/lost+found")
+                else:
+                    host.stop_for_recovery()
+            self.hosts["b"].fails("varve recover --service --follow --start", "no recovered member responds")
             first.recover_stopped(arguments)
             first.wait("journalctl _PID=$(systemctl show varve -P MainPID) | grep -q 'waiting for its peers'")
             for name in "bc":
                 self.hosts[name].join_recovered()
+            if lost:
+                self.assertLessEqual(sum(host.recovery_commands for host in self.hosts.values()), 6)
             create(added)
             first.wait(f'[ "$({names})" = "colors {added}" ]')

@@ -8,6 +8,7 @@
 mod build;
 mod candidate;
 mod choice;
+mod provenance;
 mod source;
 mod swap;
 
@@ -20,6 +21,7 @@ use varve_vfs::DynFs;
 pub use self::build::{Built, NewCluster, Revision};
 use self::candidate::{Candidate, Method};
 use self::choice::{Facts, Relation, Stop};
+pub use self::provenance::Provenance;
 pub use self::source::Source;
 pub use self::swap::{Record, Swap};
 use crate::directory::advice::absolute;
@@ -121,6 +123,14 @@ impl<'a> Survey<'a> {
     /// The membership in the member's own files.
     pub fn own_members(&self) -> Option<&Cluster> {
         self.sources[0].members()
+    }
+
+    /// The term and the index of the last entry in the member's own files, and the revision of its database.
+    pub fn own_end(&self) -> ((u64, u64), i64) {
+        let own = &self.sources[0];
+        let end = own.ends().map(|it| (it.term, it.index)).max();
+        let revision = own.database.as_ref().map(|it| it.position.revision);
+        (end.unwrap_or_default(), revision.unwrap_or(0))
     }
 
     /// Returns the reason for the operator if no data can be chosen.

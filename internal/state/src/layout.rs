@@ -42,9 +42,10 @@ const JOINED_VERSION: &str = "joined-version";
 const REJECTED_LEARNERS: &str = "rejected-learners";
 const LOG_CHECK: &str = "log-check";
 pub const PROMOTION_RECEIPT: &str = "promotion";
+const PROVENANCE: &str = "recovered";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
-pub const MEMBER_ENTRIES: [&str; 13] = [
+pub const MEMBER_ENTRIES: [&str; 14] = [
     WAL,
     SNAP,
     REPAIR_JOURNAL,
@@ -55,6 +56,7 @@ pub const MEMBER_ENTRIES: [&str; 13] = [
     REJECTED_LEARNERS,
     LOG_CHECK,
     PROMOTION_RECEIPT,
+    PROVENANCE,
     TIMES,
     "archive",
     "archive-origin",
@@ -133,6 +135,11 @@ impl DataDir {
     /// Records an unfinished repair.
     pub fn repair_journal(&self) -> PathBuf {
         self.member().join(REPAIR_JOURNAL)
+    }
+
+    /// What `varve recover` created this member from.
+    pub(crate) fn provenance(&self) -> PathBuf {
+        self.member().join(PROVENANCE)
     }
 
     /// See [`QUARANTINE`].

@@ -62,6 +62,10 @@ impl SideFile {
         path: DataDir::rejected_learners,
         policy: Policy::Derived,
     };
+    pub const PROVENANCE: Self = Self {
+        path: DataDir::provenance,
+        policy: Policy::Derived,
+    };
     pub const JOIN: Self = Self {
         path: DataDir::join_record,
         policy: Policy::OnlyRecord {

@@ -7,14 +7,15 @@ use std::time::SystemTime;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use varve_raftnode::membership::Cluster;
-use varve_state::Identity;
+use varve_state::directory::evidence::Journal;
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::replay::Scratch;
 use varve_state::disaster::{Chosen, NewCluster, Record, Request, Revision, Survey, Swap};
-use varve_vfs::owner;
+use varve_state::{Identity, StartError};
+use varve_vfs::{DynFs, owner};
 
 pub(super) use self::args::Args;
-use self::peers::{Peers, Verdict};
+use self::peers::{Peers, Target, Verdict};
 use self::report::Report;
 use super::tell;
 use crate::config::{Config, EngineKind, Environment, InitialCluster, Parsed};
@@ -26,6 +27,12 @@ mod report;
 mod service;
 
 type Failure = Box<dyn Error>;
+
+/// What an apply puts in the place of the member's files.
+enum Action<'a> {
+    Recover(Chosen<'a>, InitialCluster),
+    Follow(Target),
+}
 
 pub(super) fn run(args: &[OsString]) -> ExitCode {
     let args = match Args::read(args) {
@@ -81,7 +88,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
         }
         swap.finish(&record)?;
         print(&record.report);
-        return Ok(());
+        return service::start(args);
     }
     if let Some(record) = swap
         .latest()?
@@ -92,7 +99,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
             "Plan {} was applied earlier, with this result:\n{}",
             record.id, record.report
         ));
-        return Ok(());
+        return service::start(args);
     }
 
     let request = Request {
@@ -108,41 +115,48 @@ fn recover(args: &Args) -> Result<(), Failure> {
     };
     let survey = Survey::read(&request);
     let chosen = survey.choose();
-    let peers = Peers::ask(&config, &survey, chosen.as_ref().ok())?;
+    let source_members = chosen.as_ref().ok().and_then(Chosen::members).cloned();
+    let peers = Peers::ask(
+        &config,
+        &survey,
+        chosen.as_ref().ok(),
+        source_members.as_ref(),
+    )?;
     let mut report = Report::new(args, &config, &survey, &peers, swap.next_name()?);
-    let verdict = match peers.verdict(
+    let verdict = peers.verdict(
         &survey,
         chosen.as_ref().ok(),
         request.is_deliberate(),
         args.follow,
-    ) {
-        // The apply gives the service its new disks.
-        Verdict::Start(peer)
-            if survey.sources[0].is_empty() && service::lacks_directories(args, &request.dir)? =>
-        {
-            Verdict::Join(peer)
-        }
-        verdict => verdict,
-    };
+    );
     let plan = match (verdict, chosen) {
         (Verdict::Stop(reason), _) | (Verdict::Recover, Err(reason)) => Err(reason),
-        (Verdict::Start(url), _) if args.apply.is_none() => {
-            print(&report.start_only(&url));
-            return Ok(());
+        (Verdict::Start(peer), _) => {
+            print(&report.start_only(&format!("This member needs no change to join {peer}.")));
+            return service::start(args);
         }
-        (Verdict::Start(url), _) => Err(format!(
-            "{url} has already been recovered; start this member as usual"
-        )),
-        (Verdict::Join(url), _) => Ok((report.join(&url), None)),
+        // There is nothing to lose, and so no plan to review.
+        (Verdict::Follow(peer, target), _) if survey.sources[0].is_empty() => {
+            service::check_stopped(args)?;
+            service::create_directories(args, &request.dir)?;
+            follow(&request.fs, &request.dir, &target)?;
+            print(&report.start_only(&format!(
+                "This member is empty, and will now join {peer} and no other cluster."
+            )));
+            return service::start(args);
+        }
+        (Verdict::Follow(peer, target), _) => {
+            Ok((report.join(&peer, &target), Action::Follow(target)))
+        }
         (Verdict::Recover, Ok(chosen)) => {
             let members = members(args, &config, chosen.members().or(survey.own_members()))?;
             Ok((
                 report.recover(&chosen, &members, engine(&config, &survey)),
-                Some((chosen, members)),
+                Action::Recover(chosen, members),
             ))
         }
     };
-    let (id, recovery) = plan.inspect_err(|_| print(&report.text()))?;
+    let (id, action) = plan.inspect_err(|_| print(&report.text()))?;
     match &args.apply {
         None => {
             print(&format!(
@@ -158,20 +172,26 @@ fn recover(args: &Args) -> Result<(), Failure> {
         Some(_) => {}
     }
 
-    let check_stopped = || {
+    let check_stopped = |old: Option<&Cluster>| {
         service::check_stopped(args)?;
-        Peers::ask(&config, &survey, None)?.check_stopped(recovery.is_some())
+        Peers::ask(&config, &survey, None, old.or(source_members.as_ref()))?
+            .check_stopped(matches!(action, Action::Recover(..)))
     };
-    check_stopped()?;
+    check_stopped(None)?;
     service::create_directories(args, &request.dir)?;
     let root = swap.begin()?;
     let prepare = || -> Result<Record, Failure> {
-        let result = match &recovery {
-            Some((chosen, members)) => build(args, &config, (&survey, chosen), members, &root)?,
-            None => String::new(),
+        let (result, old_members) = match &action {
+            Action::Recover(chosen, members) => {
+                build(args, &config, (&survey, chosen), members, &root)?
+            }
+            Action::Follow(target) => {
+                follow(&request.fs, &DataDir::new(&root, None), target)?;
+                (String::new(), None)
+            }
         };
         // A large database takes long enough for a member to come back.
-        check_stopped()?;
+        check_stopped(old_members.as_ref())?;
         Ok(Record {
             id,
             replaced: report.replaced().to_owned(),
@@ -195,7 +215,17 @@ fn recover(args: &Args) -> Result<(), Failure> {
         format!("{error}. The member cannot start until you fix that and repeat this command")
     })?;
     print(&record.report);
-    Ok(())
+    service::start(args)
+}
+
+/// Records the cluster that the empty member in `dir` must join. Its settings alone could create the old one again.
+fn follow(fs: &DynFs, dir: &DataDir, target: &Target) -> Result<(), StartError> {
+    let journal = Journal {
+        follows: Some(target.cluster_id),
+        peer_urls: target.peer_urls.clone(),
+        ..Journal::default()
+    };
+    journal.write(fs, dir)
 }
 
 /// The voters of the new cluster: the configured members, except the learners of the `old` one. A standby recovers alone.
@@ -225,14 +255,14 @@ fn engine(config: &Config, survey: &Survey<'_>) -> EngineKind {
     (config.engine.or(survey.sources[0].engine)).unwrap_or(EngineKind::Btree)
 }
 
-/// Returns the result for the operator.
+/// Returns the result for the operator, and the old members if the plan could not know them.
 fn build(
     args: &Args,
     config: &Config,
     (survey, chosen): (&Survey<'_>, &Chosen<'_>),
     members: &InitialCluster,
     root: &std::path::Path,
-) -> Result<String, Failure> {
+) -> Result<(String, Option<Cluster>), Failure> {
     let now = SystemTime::UNIX_EPOCH
         .elapsed()
         .unwrap_or_default()
@@ -271,5 +301,11 @@ fn build(
     if built.has_alarm {
         lines.push("Warning: the data has an alarm, which blocks writes until you run `varvectl alarm disarm`.".to_owned());
     }
-    Ok(lines.join("\n") + "\n")
+    let old_members = built.old_members.filter(|_| chosen.members().is_none());
+    lines.extend(
+        old_members
+            .as_ref()
+            .and_then(|old| report::other_voters(old, members)),
+    );
+    Ok((lines.join("\n") + "\n", old_members))
 }

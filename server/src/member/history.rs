@@ -1,9 +1,9 @@
 //! What a running member reports about its log, so that a peer can compare the two by content.
-use std::path::Path;
-
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, member_id};
 use varve_state::directory::evidence::{Depth, LogScan};
+use varve_state::directory::layout::DataDir;
+use varve_state::disaster::Provenance;
 use varve_vfs::DynFs;
 
 use crate::peers::routes::History;
@@ -14,8 +14,8 @@ pub(crate) fn token_hash(token: &str) -> u64 {
 
 /// A running member's response to a member whose log is committed up to `commit`. Reads the WAL.
 pub(crate) fn report(
-    (fs, wal): (&DynFs, &Path),
-    node: &Node,
+    (fs, dir): (&DynFs, &DataDir),
+    (node, revision): (&Node, i64),
     (cluster, token): (impl FnOnce() -> Cluster, &str),
     commit: u64,
     is_current: bool,
@@ -31,7 +31,7 @@ pub(crate) fn report(
     } else {
         Depth::Fingerprints
     };
-    let scan = LogScan::read(fs, wal, depth)?;
+    let scan = LogScan::read(fs, &dir.wal, depth)?;
     let last_index = scan.last_index().max(committed);
     Ok(History {
         anchor: scan.at(commit.min(committed)),
@@ -49,5 +49,7 @@ pub(crate) fn report(
         } else {
             Vec::new()
         },
+        revision: Some(revision),
+        provenance: Provenance::read(fs, dir, cluster.cluster_id),
     })
 }

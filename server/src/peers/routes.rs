@@ -12,6 +12,7 @@ use varve_raftnode::membership::Member;
 /// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.
 pub(crate) use varve_state::directory::decision::Standing;
 pub(crate) use varve_state::directory::evidence::Origin;
+use varve_state::disaster::Provenance;
 use varve_state::log_check::Lineage;
 
 use super::client::{Answer, PeerClient, PeerError};
@@ -149,6 +150,8 @@ pub(crate) struct Starting {
     /// A hash of its `--initial-cluster-token`, if it has run before.
     #[serde(default)]
     pub(crate) token: Option<u64>,
+    #[serde(default)]
+    pub(crate) provenance: Option<Provenance>,
 }
 
 /// The body of [`SUMMARY`].
@@ -203,6 +206,11 @@ pub(crate) struct History {
     /// The first index of each term in its WAL, with that term. Only one of two voters reports them.
     #[serde(default)]
     pub(crate) terms: Vec<(u64, u64)>,
+    /// The store's revision. Varve 0.4 reports neither of these.
+    #[serde(default)]
+    pub(crate) revision: Option<i64>,
+    #[serde(default)]
+    pub(crate) provenance: Option<Provenance>,
 }
 
 impl History {

@@ -66,7 +66,7 @@ impl Enrollment {
             match self.enroll(repair, network, api) {
                 Ok(first) => first,
                 Err(Setback::Stop(error)) => return Err(error),
-                Err(Setback::Wait(reason)) => {
+                Err(Setback::Wait(reason) | Setback::Disagreement(reason)) => {
                     return match join_restored(repair, network, waited)? {
                         None => self.wait(&reason, waited).map(|()| None),
                         joined => Ok(joined),
@@ -121,7 +121,7 @@ impl Enrollment {
             Err(setback) => {
                 let setback = match setback {
                     Setback::Wait(cause) => Setback::Wait(format!("{cause}. {WITHOUT_QUORUM}")),
-                    stop @ Setback::Stop(_) => stop,
+                    other => other,
                 };
                 let may_proceed = config.auto_rejoin || config.is_declared_existing();
                 let recall = || network.block_on(Roster::recall(config, &network.client));

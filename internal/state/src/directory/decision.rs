@@ -46,6 +46,7 @@
 //! - With `--force-new-cluster`, no peer is asked. The journal records that the flag was used, and the restart after a
 //!   failure ignores it.
 //! - An empty member replaces a listed one only if a peer runs with its token, or has an ID derived from it.
+//! - After `varve recover --follow`, an empty member joins the recovered cluster or none, whatever its flags are.
 //! - A member that a rejoin has replaced rejoins again when its old volume returns. One that an operator removed stays
 //!   out.
 //!
@@ -80,12 +81,14 @@
 //! list as unstarted waits only 30 s for a silent peer, because it may be needed for the quorum. If that list is stale,
 //! it votes under its old ID and can lose writes, as in etcd.
 mod evidence;
+mod explain;
 
 use std::time::Duration;
 
 pub use self::evidence::{
     Archived, Evidence, Flags, Listing, Match, Peer, Progress, Running, Seen, Source, Standing,
 };
+pub use self::explain::{Circumstances, explain};
 use crate::evidence::{Db, Finding, Log, Restore};
 
 /// How long to wait for a peer that could be a source, or could confirm a finding.
@@ -132,6 +135,8 @@ pub enum Reason {
     Log,
     /// The member has no data, and its cluster is not known to be new.
     NoData,
+    /// The member has no data, and the recovered cluster that it must join does not respond or does not list it.
+    Following,
     /// The member would elect itself beside the cluster that it belongs to.
     NotAlone,
     Removed,
@@ -160,6 +165,12 @@ pub fn decide(evidence: &Evidence) -> Plan {
     let is_intact = local.database == Db::Intact;
     let plan = match (local.log, local.finding) {
         _ if evidence.progress.is_stuck => Plan::Stop(Reason::Stuck),
+        _ if local.has_no_data()
+            && evidence.progress.is_following
+            && local.restore != Restore::Unfinished =>
+        {
+            evidence.after_follow()
+        }
         _ if local.has_no_data() => evidence.with_archive(),
         _ if local.restore == Restore::Unfinished => Plan::Stop(Reason::RestoreUnfinished),
         (Log::BeforeRestore, _) => Plan::Stop(Reason::RestoreBesideLog),
@@ -271,6 +282,25 @@ impl Evidence {
             Archived::Own | Archived::Unclear => Plan::Stop(Reason::Archive),
             Archived::Nothing if is_unfinished => Plan::Stop(Reason::RestoreUnfinished),
             Archived::Nothing => plan,
+        }
+    }
+
+    /// Every running peer belongs to the recovered cluster. Neither the flags nor the archive may create another one.
+    fn after_follow(&self) -> Plan {
+        let has_run = |peer: Running| peer.listing.has_run();
+        if self.any(has_run) {
+            return if self.flags.auto_rejoin {
+                self.rejoin(has_run, Reason::NoData)
+            } else {
+                Plan::Stop(Reason::NoData)
+            };
+        }
+        // A peer without a quorum may have missed this member's first start.
+        let is_credible =
+            |peer: Running| !self.flags.auto_rejoin || peer.is_current || !self.awaits_peer();
+        match self.find(|peer| peer.listing == Listing::Unstarted && is_credible(peer)) {
+            Some(peer) => Plan::Join(peer),
+            None => self.wait_or(REJOIN_WAIT, Plan::Stop(Reason::Following)),
         }
     }
 

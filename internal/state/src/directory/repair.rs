@@ -2,6 +2,7 @@
 //!
 //! The journal records each irreversible step first, so that the next run can finish it.
 mod difference;
+mod disk_error;
 mod explicit;
 mod install;
 mod quarantine;
@@ -9,6 +10,7 @@ mod rebuild;
 mod replicated;
 
 pub use difference::difference;
+pub use disk_error::DiskError;
 pub use explicit::{Plan, Remedy, Source};
 pub use rebuild::{Base, Failure};
 pub use replicated::replicated;

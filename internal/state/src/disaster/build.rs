@@ -8,10 +8,11 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::EngineKind;
 use varve_machine::apply::v2_store::has_user_data;
 use varve_mvcc::schema;
+use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 
-use super::Chosen;
 use super::candidate::Method;
+use super::{Chosen, Provenance};
 use crate::database::{Database, EngineOptions};
 use crate::directory::advice::REVISION_BUMP;
 use crate::layout::{DB, DataDir, REPLAY_SCRATCH, unusable};
@@ -19,6 +20,7 @@ use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_wi
 use crate::recovery::replay::{apply_chain, open};
 use crate::replay::RollForward;
 use crate::replay::offline::apply_entries;
+use crate::side_file::SideFile;
 
 type Failure = Box<dyn Error>;
 
@@ -46,6 +48,8 @@ pub struct Built {
     pub bytes: u64,
     pub has_alarm: bool,
     pub warnings: Vec<String>,
+    /// The old cluster's members, if they were replayed. Only then does an archive show them.
+    pub old_members: Option<Cluster>,
 }
 
 /// The data before it is adopted by the new cluster.
@@ -53,6 +57,7 @@ struct Filled {
     position: Position,
     database: Option<Database>,
     v2: Option<V2Store>,
+    members: Option<Cluster>,
     warnings: Vec<String>,
 }
 
@@ -93,39 +98,43 @@ impl Chosen<'_> {
             revision_bump: Some(1),
             ..Changes::default()
         };
-        let (old_revision, warnings) = create_with(fs, &place, changes, |member_dir, path| {
-            let Filled {
-                position,
-                database,
-                v2,
-                warnings,
-            } = self.fill(member_dir, path, progress)?;
-            let (_, planned) = self.end();
-            if planned > 0 && position.index != planned || position.revision >= revision {
-                return Err(Failure::from(format!(
-                    "the data has changed since the plan: it ends at index {} and revision {}",
-                    position.index, position.revision
-                )));
-            }
-            self.origin(position, new.cluster_id).save(fs, member_dir)?;
-            let initial = InitialState {
-                identity: new.identity.clone(),
-                database,
-                cluster_id: new.cluster_id,
-                revision: revision - 1,
-                v2: v2.filter(has_user_data),
-            };
-            Ok((initial, (position.revision, warnings)))
-        })?;
+        let (old_revision, old_members, warnings) =
+            create_with(fs, &place, changes, |member_dir, path| {
+                let Filled {
+                    position,
+                    database,
+                    v2,
+                    members,
+                    warnings,
+                } = self.fill(member_dir, path, progress)?;
+                let (_, planned) = self.end();
+                if planned > 0 && position.index != planned || position.revision >= revision {
+                    return Err(Failure::from(format!(
+                        "the data has changed since the plan: it ends at index {} and revision {}",
+                        position.index, position.revision
+                    )));
+                }
+                self.origin(position, new.cluster_id).save(fs, member_dir)?;
+                let initial = InitialState {
+                    identity: new.identity.clone(),
+                    database,
+                    cluster_id: new.cluster_id,
+                    revision: revision - 1,
+                    v2: v2.filter(has_user_data),
+                };
+                Ok((initial, (position.revision, members, warnings)))
+            })?;
 
-        let find = || {
-            Database::find(
-                fs,
-                &DataDir::new(root, None).snap,
-                None,
-                EngineOptions::default(),
-            )
+        let dir = DataDir::new(root, None);
+        let provenance = Provenance {
+            cluster_id: new.cluster_id,
+            revision,
+            source_cluster_id: self.cluster_id(),
+            source_end: self.end(),
         };
+        SideFile::PROVENANCE.write(fs, &dir, &provenance)?;
+
+        let find = || Database::find(fs, &dir.snap, None, EngineOptions::default());
         if find()?.kind != new.engine {
             find()?.convert(new.engine, &mut |_| ())?;
         }
@@ -140,6 +149,7 @@ impl Chosen<'_> {
             revision,
             bytes: engine.sizes().total_bytes,
             has_alarm,
+            old_members,
             warnings,
         })
     }
@@ -161,6 +171,7 @@ impl Chosen<'_> {
                     position,
                     database: Some(database),
                     v2: Some(replayed.v2),
+                    members: None,
                     warnings: Vec::new(),
                 })
             }
@@ -195,6 +206,7 @@ impl Chosen<'_> {
             position,
             database: None,
             v2: None,
+            members: None,
             warnings,
         })
     }
@@ -228,6 +240,7 @@ impl Chosen<'_> {
         (position.index, position.revision) = (applier.applied, applier.parts.store.revision());
         applier.parts.store.close()?;
         let v2 = std::mem::take(&mut *applier.parts.v2.write());
+        let members = applier.parts.cluster.read().clone();
         drop(applier);
         (fs.rename(&scratch.join(DB), path))
             .and_then(|()| fs.remove_dir_all(&scratch))
@@ -236,6 +249,7 @@ impl Chosen<'_> {
             position,
             database: None,
             v2: Some(v2),
+            members: Some(members),
             warnings: Vec::new(),
         })
     }

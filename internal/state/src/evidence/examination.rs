@@ -45,7 +45,7 @@ impl Examination {
 
     pub fn cluster_id(&self) -> Option<u64> {
         let in_wal = self.scan.metadata.as_ref().map(|wal| wal.cluster_id);
-        in_wal.or(self.journal.cluster_id)
+        in_wal.or(self.journal.cluster_id).or(self.journal.follows)
     }
 
     /// The highest index that this member is known to have applied or seen committed.

@@ -95,6 +95,8 @@ pub struct Journal {
 
     /// Whether an empty member has joined a restored cluster. It has the IDs that a bootstrap would give it.
     pub has_joined: bool,
+    /// The cluster that `varve recover --follow` has told this empty member to join, through `peer_urls`.
+    pub follows: Option<u64>,
 
     /// The replacement of the database, from the time that it is durable until it is installed.
     pub installing: Option<Image>,

@@ -42,7 +42,9 @@ pub(super) async fn find_members(config: &mut Config) -> Result<(), String> {
     }
     let roster = Roster::fetch(config, &Grpc(config)).await;
     let roster = roster.map_err(|setback| match setback {
-        Setback::Wait(cause) => format!("failed to get the member list: {cause}"),
+        Setback::Wait(cause) | Setback::Disagreement(cause) => {
+            format!("failed to get the member list: {cause}")
+        }
         Setback::Stop(error) => super::data::with_advice(config, &error),
     })?;
     let members: Vec<_> = roster.cluster.members().cloned().collect();

@@ -28,6 +28,9 @@ pub(in crate::commands) struct Args {
     /// Read the settings of a systemd service, which needs root
     #[arg(long, value_name = "UNIT", num_args = 0..=1, require_equals = true, default_missing_value = "varve")]
     pub(super) service: Option<String>,
+    /// Start the service after the apply, or at once if this member only has to join a recovered one
+    #[arg(long, requires = "service")]
+    pub(super) start: bool,
     /// Apply the plan with this ID, unless anything has changed since it was printed
     #[arg(long, value_name = "PLAN")]
     pub(super) apply: Option<String>,
@@ -46,7 +49,7 @@ pub(in crate::commands) struct Args {
     /// Create a cluster of this member alone. Old members can still serve beside it
     #[arg(long)]
     pub(super) alone: bool,
-    /// Only prepare this member to join one that has been recovered, and fail unless that one responds
+    /// Make this member join one that has been recovered, which must respond. An empty member needs no apply
     #[arg(long, conflicts_with_all = ["only", "to_time", "to_revision", "timeline", "alone", "bump_revision", "sources"])]
     pub(super) follow: bool,
     /// Continue at the sources' highest revision plus this [default: the Unix time in microseconds, if that is higher]
@@ -133,6 +136,7 @@ impl Args {
             _ => format!("--service={unit}"),
         }));
         words.extend(self.follow.then(|| "--follow".to_owned()));
+        words.extend(self.start.then(|| "--start".to_owned()));
         words.extend(self.alone.then(|| "--alone".to_owned()));
         let values = [
             ("--to-time", self.to_time.map(format_time)),

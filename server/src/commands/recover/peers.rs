@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use varve_raftnode::membership::Cluster;
-use varve_state::disaster::{Chosen, Survey};
+use varve_state::disaster::{Chosen, Provenance, Survey};
 
 use super::Failure;
 use crate::config::Config;
@@ -29,13 +29,14 @@ enum Join {
     Silent,
     /// The quorum of this cluster.
     Quorum(u64),
-    /// Servers respond, but reject the credentials or belong to different clusters.
+    /// Servers respond, but reject the credentials or contradict each other.
     Unchecked(String),
 }
 
 #[derive(Debug)]
 pub(super) struct Peer {
     pub(super) name: String,
+    urls: Vec<String>,
     pub(super) state: State,
 }
 
@@ -48,19 +49,23 @@ pub(super) enum State {
     /// It waits for a cluster.
     Empty,
     /// It belongs to a restored cluster in which this member has never run.
-    Recovered {
-        cluster_id: u64,
-        /// Whether this member's settings would join it with an empty directory, and not create or seek another cluster.
-        is_joinable: bool,
-    },
+    Recovered(Restored),
     /// It runs or is starting, and has data.
     Old(Old),
+}
+
+/// A cluster that began with a recovery or a restore.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Restored {
+    pub(super) cluster_id: u64,
+    revision: Option<i64>,
+    pub(super) provenance: Option<Provenance>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Old {
     has_quorum: bool,
-    is_restored: bool,
+    restored: Option<Restored>,
     cluster_id: Option<u64>,
     /// The term and the index of its last entry, or 0 where it does not report them.
     end: (u64, u64),
@@ -71,11 +76,18 @@ pub(super) struct Old {
 /// Each peer is named as in [`Peer::name`].
 pub(super) enum Verdict {
     Recover,
-    /// That peer was recovered, and this member has files from before.
-    Join(String),
-    /// That peer was recovered, and this member is ready to join it.
+    /// This member is to join that peer's cluster, without any files that it has.
+    Follow(String, Target),
+    /// This member already belongs to that peer's cluster.
     Start(String),
     Stop(String),
+}
+
+/// The cluster that a member is to join.
+pub(super) struct Target {
+    pub(super) cluster_id: u64,
+    pub(super) peer_urls: BTreeSet<String>,
+    pub(super) provenance: Option<Provenance>,
 }
 
 const BESIDE_QUORUM: &str = "Do not start this member yet: it could form a second cluster, or lose its data. If that cluster was \
@@ -83,11 +95,13 @@ const BESIDE_QUORUM: &str = "Do not start this member yet: it could form a secon
     see 'Replace a failed member' in the guide. If it lacks the data that you want, stop all its members, and run this command again";
 
 impl Peers {
-    /// Asks the members in the settings and in the member's own files. A source from elsewhere may list another cluster's.
+    /// Asks the members in the settings, in the member's own files, and in `source`, the chosen data's membership, if that
+    /// lists this member. Any other source may be from another cluster.
     pub(super) fn ask(
         config: &Config,
         survey: &Survey<'_>,
         chosen: Option<&Chosen<'_>>,
+        source: Option<&Cluster>,
     ) -> Result<Self, Failure> {
         let mut members = vec![(config.name.clone(), config.peer_urls())];
         let mut seen: BTreeSet<_> = config.peer_urls().into_iter().collect();
@@ -95,7 +109,12 @@ impl Peers {
             .initial_cluster
             .iter()
             .map(|(name, urls)| (name.clone(), urls.clone()));
-        let stored = survey.own_members().into_iter().flat_map(Cluster::members);
+        let lists_it = |it: &&Cluster| {
+            let mut urls = it.members().flat_map(|member| &member.peer_urls);
+            urls.any(|url| seen.contains(url))
+        };
+        let old = [survey.own_members(), source.filter(lists_it)];
+        let stored = old.into_iter().flatten().flat_map(Cluster::members);
         for (name, mut urls) in
             configured.chain(stored.map(|it| (it.name.clone(), it.peer_urls.clone())))
         {
@@ -131,9 +150,8 @@ impl Peers {
                 name: format!("{name} ({})", urls.join(", "))
                     .trim_start()
                     .to_owned(),
-                state: State::of(response, running, chosen, &|reached| {
-                    would_join(config, urls, reached)
-                }),
+                urls: urls.clone(),
+                state: State::of(response, running, chosen),
             });
         let mut others: Vec<_> = peers.collect();
         let own = others.remove(0).state;
@@ -147,13 +165,20 @@ impl Peers {
                 "the servers in --join respond, but could not be checked ({error}). Correct --join or its credentials, such as \
                  --join-password-file, or stop those servers"
             )),
+            Some(Err(Setback::Disagreement(error))) => Join::Unchecked(format!(
+                "the servers in --join have a quorum, but {error}. Run this command again, or stop those servers"
+            )),
             // A member without files knows its peers only from there.
             Some(Err(Setback::Wait(error))) if others.is_empty() => {
                 let (name, state) = (
                     "the members in --join".to_owned(),
                     State::NotExamined(error),
                 );
-                others.push(Peer { name, state });
+                others.push(Peer {
+                    name,
+                    urls: Vec::new(),
+                    state,
+                });
                 Join::Silent
             }
             Some(Err(Setback::Wait(_))) | None => Join::Silent,
@@ -161,8 +186,8 @@ impl Peers {
         Ok(Self { own, others, join })
     }
 
-    /// Beside a live cluster, it tells a member to start only if its settings would join that cluster, and to give up its
-    /// files only if that cluster was restored. Neither a quorum nor an equal ID proves that a cluster has the right data.
+    /// Beside a live cluster, it lets a member follow only that cluster, and give up its files only if that cluster
+    /// was restored. Neither a quorum nor an equal ID proves that a cluster has the right data.
     pub(super) fn verdict(
         &self,
         survey: &Survey<'_>,
@@ -189,43 +214,33 @@ impl Peers {
                 list.collect::<Vec<_>>().join(", ")
             ));
         }
-        for Peer { name, state } in &self.others {
-            let &State::Recovered {
-                cluster_id,
-                is_joinable,
-            } = state
-            else {
-                continue;
-            };
-            return if is_deliberate {
-                Verdict::Stop(format!(
-                    "{name} has already been recovered. To recover again, stop it first"
-                ))
-            } else if own.cluster_id == Some(cluster_id) {
-                Verdict::Start(name.clone())
-            } else if !is_joinable {
-                Verdict::Stop(format!(
-                    "{name} has been recovered, but this member's settings would not join it, and could create another cluster. \
-                     Give it the same --initial-cluster and --initial-cluster-token as that member, and run this command again"
-                ))
-            } else if own.is_empty() {
-                Verdict::Start(name.clone())
+        let recovered = self.others.iter().find_map(|peer| match peer.state {
+            State::Recovered(restored) => Some((&peer.name, restored)),
+            _ => None,
+        });
+        if let Some((name, restored)) = recovered {
+            return if follows {
+                self.follow(survey, name, restored.cluster_id, Some(restored))
             } else {
-                Verdict::Join(name.clone())
+                Verdict::Stop(format!(
+                    "{name} has already been recovered. To make this member join it, run `varve recover --follow`. To recover again, stop it first"
+                ))
             };
         }
         if let Join::Unchecked(problem) = &self.join {
             return Verdict::Stop(problem.clone());
         }
         if let Some((&id, &name)) = clusters.first_key_value() {
-            let would_join = follows && self.join == Join::Quorum(id) && own.cluster_id != Some(id);
-            let is_restored = self
+            let restored = self
                 .old()
-                .any(|(_, old)| old.is_restored && old.cluster_id == Some(id));
-            return if would_join && own.is_empty() {
-                Verdict::Start(name.to_owned())
-            } else if would_join && is_restored {
-                Verdict::Join(name.to_owned())
+                .find_map(|(_, old)| old.restored.filter(|it| it.cluster_id == id));
+            let may_follow = if own.cluster_id == Some(id) {
+                restored.is_some()
+            } else {
+                self.join == Join::Quorum(id) && (own.is_empty() || restored.is_some())
+            };
+            return if follows && may_follow {
+                self.follow(survey, name, id, restored)
             } else {
                 Verdict::Stop(format!(
                     "{name} serves with a quorum, as cluster {id:x}. {BESIDE_QUORUM}"
@@ -266,6 +281,43 @@ impl Peers {
         Verdict::Recover
     }
 
+    fn follow(
+        &self,
+        survey: &Survey<'_>,
+        name: &str,
+        cluster_id: u64,
+        restored: Option<Restored>,
+    ) -> Verdict {
+        if survey.sources[0].cluster_id == Some(cluster_id) {
+            return Verdict::Start(name.to_owned());
+        }
+        let (_, own) = survey.own_end();
+        if let Some(theirs) = restored
+            .and_then(|it| it.revision)
+            .filter(|theirs| *theirs < own)
+        {
+            return Verdict::Stop(format!(
+                "this member is at revision {own}, and {name} only at {theirs}, so joining it would repeat revisions. \
+                 Stop that member's cluster, and run `varve recover` here"
+            ));
+        }
+        let states = || {
+            self.others
+                .iter()
+                .filter_map(|peer| Some((peer, peer.state.restored()?)))
+        };
+        let mut members = states().filter(|(_, it)| it.cluster_id == cluster_id);
+        let target = Target {
+            cluster_id,
+            peer_urls: members
+                .clone()
+                .flat_map(|(peer, _)| peer.urls.clone())
+                .collect(),
+            provenance: members.find_map(|(_, it)| it.provenance),
+        };
+        Verdict::Follow(name.to_owned(), target)
+    }
+
     /// Fails if this member runs, or before a recovery, any member that has data.
     pub(super) fn check_stopped(&self, is_recovery: bool) -> Result<(), Failure> {
         let has_data = |peer: &&Peer| is_recovery && peer.state.has_data();
@@ -284,7 +336,7 @@ impl Peers {
     /// The clusters that serve or have been recovered, by ID, each with a member.
     fn live_clusters(&self) -> BTreeMap<u64, &str> {
         let of_peers = self.others.iter().filter_map(|peer| match peer.state {
-            State::Recovered { cluster_id, .. }
+            State::Recovered(Restored { cluster_id, .. })
             | State::Old(Old {
                 has_quorum: true,
                 cluster_id: Some(cluster_id),
@@ -308,38 +360,9 @@ impl Peers {
     }
 }
 
-/// Whether this member, started empty, would join the recovered peer at `urls`. A peer that is starting lists no members yet.
-fn would_join(config: &Config, urls: &[String], peer: Option<&Reached>) -> bool {
-    let described = config
-        .initial_cluster
-        .members(&config.initial_cluster_token)
-        .unwrap_or_default();
-    let asks_it = described
-        .iter()
-        .any(|member| member.peer_urls.iter().any(|url| urls.contains(url)));
-    let Some(peer) = peer else { return asks_it };
-    let has_quorum = peer
-        .history
-        .as_ref()
-        .is_some_and(|history| history.is_current);
-    if config.join.is_some() && has_quorum {
-        true
-    } else if config.is_declared_existing() {
-        asks_it && described.len() == peer.members.len()
-    } else {
-        let own_id = peer.listed.as_ref().map(|own| own.id);
-        asks_it && described.iter().any(|member| Some(member.id) == own_id)
-    }
-}
-
 impl State {
     /// `running` is the number of members that run.
-    fn of(
-        response: Response,
-        running: usize,
-        chosen: Option<&Chosen<'_>>,
-        would_join: &dyn Fn(Option<&Reached>) -> bool,
-    ) -> Self {
+    fn of(response: Response, running: usize, chosen: Option<&Chosen<'_>>) -> Self {
         match response {
             Response::Failed(error) => Self::NotExamined(error),
             Response::Early(Early::NoData) => Self::Empty,
@@ -348,42 +371,41 @@ impl State {
             Response::Early(Early::HasLog(starting))
                 if starting.origin == Origin::Restored && starting.token.is_none() =>
             {
-                Self::Recovered {
+                Self::Recovered(Restored {
                     cluster_id: starting.cluster_id,
-                    is_joinable: would_join(None),
-                }
+                    revision: starting.provenance.map(|it| it.revision),
+                    provenance: starting.provenance,
+                })
             }
             Response::Early(Early::HasLog(starting)) => Self::Old(Old {
                 cluster_id: Some(starting.cluster_id),
                 end: (0, starting.last_index),
                 ..Old::default()
             }),
-            Response::Running(reached) => {
-                Self::of_running(&reached, running, chosen, would_join(Some(&reached)))
-            }
+            Response::Running(reached) => Self::of_running(&reached, running, chosen),
         }
     }
 
-    fn of_running(
-        reached: &Reached,
-        running: usize,
-        chosen: Option<&Chosen<'_>>,
-        is_joinable: bool,
-    ) -> Self {
+    fn of_running(reached: &Reached, running: usize, chosen: Option<&Chosen<'_>>) -> Self {
         let cluster_id = reached.cluster_id;
         let is_awaited = reached
             .listed
             .as_ref()
             .is_some_and(|own| own.client_urls.is_empty());
         let voters = reached.members.iter().filter(|it| !it.is_learner).count();
-        match &reached.history {
-            Some(history) if history.origin == Origin::Restored && is_awaited => Self::Recovered {
+        let history = reached.history.as_ref();
+        let restored = history
+            .filter(|it| it.origin == Origin::Restored)
+            .map(|it| Restored {
                 cluster_id,
-                is_joinable,
-            },
-            Some(history) => Self::Old(Old {
+                revision: it.revision,
+                provenance: it.provenance,
+            });
+        match (history, restored) {
+            (_, Some(restored)) if is_awaited => Self::Recovered(restored),
+            (Some(history), _) => Self::Old(Old {
                 has_quorum: history.is_current,
-                is_restored: history.origin == Origin::Restored,
+                restored,
                 cluster_id: Some(cluster_id),
                 end: (history.last_term, history.last_index),
                 differs: history
@@ -392,7 +414,7 @@ impl State {
                     .is_some_and(|(anchor, chosen)| chosen.contradicts(anchor)),
             }),
             // etcd does not report its quorum.
-            None => Self::Old(Old {
+            (None, _) => Self::Old(Old {
                 has_quorum: running > voters / 2,
                 cluster_id: Some(cluster_id),
                 ..Old::default()
@@ -401,7 +423,23 @@ impl State {
     }
 
     pub(super) fn has_data(&self) -> bool {
-        matches!(self, Self::Starting | Self::Old(_) | Self::Recovered { .. })
+        matches!(self, Self::Starting | Self::Old(_) | Self::Recovered(_))
+    }
+
+    /// Whether its log was not compared with the chosen data, because it is silent or runs etcd.
+    pub(super) fn is_uncompared(&self) -> bool {
+        matches!(
+            self,
+            Self::NotExamined(_) | Self::Old(Old { end: (_, 0), .. })
+        )
+    }
+
+    fn restored(&self) -> Option<Restored> {
+        match self {
+            Self::Recovered(restored) => Some(*restored),
+            Self::Old(old) => old.restored,
+            _ => None,
+        }
     }
 }
 
@@ -411,7 +449,7 @@ impl fmt::Display for State {
             Self::NotExamined(error) => write!(f, "not examined: {error}"),
             Self::Starting => f.write_str("starting"),
             Self::Empty => f.write_str("running, empty"),
-            Self::Recovered { cluster_id, .. } => {
+            Self::Recovered(Restored { cluster_id, .. }) => {
                 write!(f, "running, recovered as cluster {cluster_id:x}")
             }
             Self::Old(Old {

@@ -7,7 +7,7 @@ use varve_state::directory::shell;
 use varve_state::disaster::{Chosen, Survey};
 
 use super::args::Args;
-use super::peers::{Peers, State};
+use super::peers::{Peers, State, Target};
 use crate::config::{Config, EngineKind, InitialCluster};
 
 pub(super) struct Report<'a> {
@@ -37,6 +37,25 @@ pub(super) fn over_quota(config: &Config, bytes: u64) -> Option<String> {
         HumanBytes(bytes),
         HumanBytes(quota)
     ))
+}
+
+fn lists(members: &InitialCluster, urls: &[String]) -> bool {
+    members
+        .iter()
+        .any(|(_, new)| new.iter().any(|url| urls.contains(url)))
+}
+
+/// A warning unless the voters stay the same, because only then do the majorities of both clusters always overlap.
+pub(super) fn other_voters(old: &Cluster, members: &InitialCluster) -> Option<String> {
+    let is_same = old.voters().count() == members.len()
+        && old.voters().all(|it| lists(members, &it.peer_urls));
+    let voters: Vec<_> = old.voters().map(|it| it.peer_urls.join(", ")).collect();
+    (!is_same).then(|| {
+        format!(
+            "Warning: the old cluster had other voters ({}). If they return, both clusters can serve.",
+            voters.join("; ")
+        )
+    })
 }
 
 impl<'a> Report<'a> {
@@ -99,24 +118,43 @@ impl<'a> Report<'a> {
         )
     }
 
-    pub(super) fn start_only(&self, peer: &str) -> String {
-        format!(
-            "{}\nThis member needs no change to join {peer}. {}",
-            self.text(),
-            self.start()
-        )
+    pub(super) fn start_only(&self, result: &str) -> String {
+        format!("{}\n{result} {}", self.text(), self.start())
     }
 
     /// Returns the plan's ID.
-    pub(super) fn join(&mut self, peer: &str) -> String {
+    pub(super) fn join(&mut self, peer: &str, target: &Target) -> String {
         self.later_steps = vec![self.start()];
         let plan = vec![
             format!(
-                "Empty this member, so that it gets its data from {peer}, which has been recovered."
+                "Empty this member, so that it joins cluster {:x}, and gets its data from {peer}.",
+                target.cluster_id
             ),
-            "Writes that only this member has are not recovered.".to_owned(),
+            self.loss(target),
         ];
         self.add_plan(plan, Vec::new(), "")
+    }
+
+    /// What this member has that the recovery did not use.
+    fn loss(&self, target: &Target) -> String {
+        const KEEP: &str = "To keep them instead, stop all members, and recover this one, with --use and its data directory.";
+        let (own @ (term, index), _) = self.survey.own_end();
+        let source = target
+            .provenance
+            .map(|it| (it.source_cluster_id, it.source_end));
+        match (self.survey.sources[0].cluster_id, source) {
+            (Some(id), Some((Some(theirs), _))) if id != theirs => format!(
+                "Warning: this member's data is from cluster {id:x}, and the recovery used cluster {theirs:x}. Its writes are lost. {KEEP}"
+            ),
+            // A rewind to a revision has no position, and a database of etcd 3.4 no term.
+            (_, Some((_, end @ (1.., _)))) if own > end => format!(
+                "Warning: this member's log ends at term {term}, index {index}, and the recovered data at term {}, index {}. \
+                 The writes in between are lost. {KEEP}",
+                end.0, end.1
+            ),
+            (Some(_), Some((Some(_), (1.., _)))) => "The recovered data is at least as recent as this member's.".to_owned(),
+            _ => "Writes that only this member has are lost. The recovered member does not report enough to compare them.".to_owned(),
+        }
     }
 
     /// Returns the plan's ID.
@@ -150,37 +188,30 @@ impl<'a> Report<'a> {
         );
         plan.extend(over_quota(self.config, chosen.bytes()));
 
-        let is_listed = |urls: &[String]| {
-            members
-                .iter()
-                .any(|(_, new)| new.iter().any(|url| urls.contains(url)))
-        };
         let old = chosen.members().or(self.survey.own_members());
-        let old_voters: Vec<_> = old
+        let old_voters = old
             .into_iter()
             .flat_map(Cluster::voters)
-            .map(|it| &it.peer_urls)
-            .collect();
+            .map(|it| &it.peer_urls);
         let configured = self.config.initial_cluster.iter().map(|(_, urls)| urls);
-        let drops_members = (old_voters.iter().copied().chain(configured))
-            .any(|urls| !is_listed(urls))
+        let drops_members = old_voters
+            .chain(configured)
+            .any(|urls| !lists(members, urls))
             || self.config.join.is_some() && members.len() == 1;
-        // Only majorities of the same voters always overlap.
-        let has_other_voters = match old {
-            Some(_) => {
-                old_voters.len() != members.len() || !old_voters.iter().all(|urls| is_listed(urls))
-            }
-            None => drops_members,
-        };
-        if has_other_voters {
-            plan.push("Warning: the old cluster had other voters. If they return, both clusters can serve.".to_owned());
-        }
+        plan.extend(match old {
+            Some(old) => other_voters(old, members),
+            None if drops_members => Some("Warning: the old cluster had other voters. If they return, both clusters can serve.".to_owned()),
+            None => Some(
+                "Only the apply finds out which members the data had, and fails if one is running. Stop any that are not listed here \
+                 for good, or both clusters can serve.".to_owned(),
+            ),
+        });
 
         let comparison = if self.survey.is_deliberate() {
             "Apply this plan on this member only."
         } else {
             "Print a plan on each that has data, and apply only the one with the highest term, then index. \
-             If their clusters differ, an earlier recovery has left one out: take the one with the highest revision."
+             If their clusters differ, an earlier recovery has left one out: take the one that clients have used last."
         };
         let mut first = Vec::new();
         let names = |test: fn(&State) -> bool| {
@@ -195,13 +226,13 @@ impl<'a> Report<'a> {
         };
         first.extend(names(State::has_data).map(|names| format!("Stop {names}.")));
         first.extend(
-            names(|state| matches!(state, State::NotExamined(_)))
+            names(State::is_uncompared)
                 .map(|names| format!("Make sure that these are stopped: {names}. {comparison}")),
         );
         self.later_steps = vec![self.start()];
         if members.len() > 1 {
             let recover = match self.args.service {
-                Some(_) => "`sudo varve recover --service --follow`",
+                Some(_) => "`sudo varve recover --service --follow --start`",
                 None => "`varve recover --follow` with its own settings",
             };
             let wait = if self.config.auto_rejoin {
@@ -210,7 +241,7 @@ impl<'a> Report<'a> {
                 "a majority"
             };
             self.later_steps.push(format!(
-                "On each other member, run {recover} before you start it. Its plan moves any old data aside. Old members would form the old cluster again. The new one needs {wait} to start."
+                "On each other member, run {recover} before anything starts it. Without that, old or empty members can form the old cluster again. The new one needs {wait} to start."
             ));
         }
         if drops_members {
@@ -269,6 +300,7 @@ impl<'a> Report<'a> {
 
     fn start(&self) -> String {
         match &self.args.service {
+            Some(_) if self.args.start => "The command starts this member.".to_owned(),
             // The start job of a member waits for a quorum.
             Some(unit) => format!(
                 "Start this member: sudo systemctl start --no-block {}",

@@ -280,28 +280,24 @@ pub(super) fn check_stopped(args: &Args) -> Result<(), Failure> {
     }
 }
 
+/// With `--start`, starts the service. It does not wait, because the start job of a member waits for a quorum.
+pub(super) fn start(args: &Args) -> Result<(), Failure> {
+    let Some(unit) = args.service.as_ref().filter(|_| args.start) else {
+        return Ok(());
+    };
+    output(Command::new("systemctl").args(["start", "--no-block", "--", unit]))
+        .map_err(|error| format!("the member's files are ready, but {error}"))?;
+    super::print(&format!(
+        "Starting {unit}. Its log is in: journalctl -u {}",
+        shell::word(unit.as_bytes())
+    ));
+    Ok(())
+}
+
 /// The targets of the member's directories that are missing or empty.
 fn unused_directories(dir: &DataDir) -> impl Iterator<Item = PathBuf> {
     let unused = directories(dir).into_iter().filter(|path| !is_used(path));
     unused.filter_map(|path| spellings(&path).last())
-}
-
-/// Whether the service could not create its files without [`create_directories`].
-pub(super) fn lacks_directories(args: &Args, dir: &DataDir) -> Result<bool, Failure> {
-    let Some((uid, _)) = args.service.as_deref().map(owner).transpose()?.flatten() else {
-        return Ok(false);
-    };
-    let is_its_own = |path: &Path| {
-        let nearest = path.ancestors().find_map(|level| level.metadata().ok());
-        nearest.is_some_and(|found| found.uid() == uid)
-    };
-    // The member does not create the target of a link.
-    let has_broken_link = |path: &PathBuf| {
-        path.ancestors()
-            .any(|level| level.is_symlink() && !level.exists())
-    };
-    Ok(directories(dir).iter().any(has_broken_link)
-        || unused_directories(dir).any(|path| !is_its_own(&path)))
 }
 
 /// Gives the service's user each of the member's directories that is missing or empty. After a lost disk, they are root's.

@@ -143,8 +143,8 @@ impl PeerHttp {
             let (_permit, (fs, dir)) = (permit, core.files());
             let cluster = || core.cluster().read().clone();
             history::report(
-                (fs, &dir.wal),
-                core.node(),
+                (fs, &dir),
+                (core.node(), core.store().revision()),
                 (cluster, &core.config().initial_cluster_token),
                 request.commit,
                 is_current,

@@ -19,6 +19,8 @@ use crate::start::advice;
 #[derive(Debug)]
 pub(crate) enum Setback {
     Wait(String),
+    /// Quorums respond with different member lists. A change in progress ends that.
+    Disagreement(String),
     Stop(StartError),
 }
 
@@ -108,7 +110,9 @@ impl Roster {
                     lists.push((url, cluster(header.unwrap_or_default().cluster_id, members)));
                 }
                 Err(error) => match Setback::of_call(&url, &error) {
-                    Setback::Wait(failure) => failures.push(failure),
+                    Setback::Wait(failure) | Setback::Disagreement(failure) => {
+                        failures.push(failure)
+                    }
                     // Without --join, members that the cluster does not list would create a second one.
                     Setback::Stop(_) if config.auto_rejoin => {
                         let hint = "a member that the cluster still lists needs no credentials: keep --join, and put the \
@@ -136,7 +140,7 @@ impl Roster {
             // This lasts if one is a clone or a restore, which has the same cluster ID.
             if ids(other) != ids(&first) {
                 let what = format!("{url} and {first_url} list different members");
-                return Err(Setback::Wait(what));
+                return Err(Setback::Disagreement(what));
             }
         }
         Ok(Self {

@@ -8,6 +8,8 @@ use varve_state::directory::evidence::{
     Damage, Db, Depth, Examination, FIRST_TERM, Finding, Log, Origin, Restore, StoredState,
     identify,
 };
+use varve_state::directory::repair::{DiskError, Failure};
+use varve_state::disaster::Provenance;
 
 use super::Repair;
 use crate::peers::routes::{Early, Starting};
@@ -26,6 +28,7 @@ pub(crate) struct Case {
     pub(super) flags: Flags,
     pub(super) found: Examination,
     pub(super) progress: Progress,
+    provenance: Option<Provenance>,
     /// What was mounted when the files were read.
     pub(super) volumes: Volumes,
     /// The failure that led here, or else what the examination found.
@@ -37,14 +40,29 @@ pub(crate) struct Case {
     /// What the archive has for an empty member, or why it is unusable.
     pub(super) archive: Option<Result<Timelines, StartError>>,
     /// Why the WAL and the archive have failed as sources, and why peers have in the latest round.
-    pub(super) source_failures: Vec<String>,
-    pub(super) peer_failures: Vec<String>,
+    pub(super) source_failures: Vec<SourceFailure>,
+    pub(super) peer_failures: Vec<SourceFailure>,
     /// Whether a source's database was rejected because it differs from this member's.
     pub(super) contradicts_donor: bool,
     /// Whether the start of the repair was logged.
     pub(super) has_begun: bool,
     /// When to log again that the member is waiting.
     pub(super) next_log: Duration,
+}
+
+#[derive(Debug)]
+pub(super) struct SourceFailure {
+    pub(super) text: String,
+    pub(super) disk: Option<DiskError>,
+}
+
+impl SourceFailure {
+    pub(super) fn new(source: &str, failure: &Failure) -> Self {
+        Self {
+            text: format!("{source}: {failure}"),
+            disk: DiskError::of(&**failure),
+        }
+    }
 }
 
 /// A wait for requests from the cluster `cluster_id`.
@@ -80,6 +98,7 @@ impl Case {
                 last_index: scan.last_index(),
                 origin: scan.origin(),
                 token,
+                provenance: self.provenance,
             }),
             _ => token.map_or(Early::Unknown, Early::HasRun),
         }
@@ -177,6 +196,7 @@ impl Repair<'_> {
                 && journal.is_for_member(scan)
                 && scan.has_run
                 && scan.hard_state.commit < journal.replaced_index,
+            is_following: journal.follows.is_some(),
             has_disk_error: false,
         };
         let recorded = journal
@@ -198,6 +218,9 @@ impl Repair<'_> {
             },
             peers,
             listening,
+            provenance: found
+                .cluster_id()
+                .and_then(|id| Provenance::read(&self.fs, &self.dir, id)),
             found,
             progress,
             volumes,

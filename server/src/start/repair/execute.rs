@@ -14,7 +14,7 @@ use varve_state::directory::layout::unusable;
 use varve_state::directory::repair::Failure;
 
 use super::Repair;
-use super::case::Case;
+use super::case::{Case, SourceFailure};
 use super::survey::{Network, Reached, Survey};
 use crate::config::EngineKind;
 use crate::peers::routes::{RejoinRequest, RejoinResponse, Standing};
@@ -93,13 +93,14 @@ impl Repair<'_> {
                     peer.standing = Some(Standing::Disputed);
                 }
                 let url = &survey.reached(at).url;
-                case.peer_failures.push(format!("{url}: {failure}"));
+                case.peer_failures.push(SourceFailure::new(url, &failure));
                 // The next round begins with another peer.
                 case.peers.rotate_left(1);
             } else {
                 let was_wal = plan == Plan::Rebuild(Source::Wal);
                 let name = if was_wal { "WAL" } else { "archive" };
-                case.source_failures.push(format!("{name}: {failure}"));
+                case.source_failures
+                    .push(SourceFailure::new(name, &failure));
                 case.progress.source = self.archive_source().filter(|_| was_wal);
             }
             case.progress.has_disk_error = case.has_disk_error();

@@ -1,6 +1,5 @@
 //! Reaches the peers over HTTP before the member runs.
 use std::cell::Cell;
-use std::error::Error;
 use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::time::{Duration, Instant};
@@ -17,6 +16,7 @@ use varve_raftnode::membership::Member;
 use varve_snap::Snapshotter;
 use varve_state::StartError;
 use varve_state::database::check_received;
+use varve_state::directory::repair::Failure;
 use varve_vfs::DynFs;
 
 use super::Repair;
@@ -166,7 +166,7 @@ impl<'a> HttpNetwork<'a> {
         }
     }
 
-    async fn receive(&self, peer: &Reached, id: u64) -> Result<Snapshot, Box<dyn Error>> {
+    async fn receive(&self, peer: &Reached, id: u64) -> Result<Snapshot, Failure> {
         const TRUNCATED: &str = "the response is truncated";
         let request = routes::request(routes::SNAPSHOT, peer.cluster_id, &MemberRequest { id });
         let transport = self.client.transport();
@@ -252,9 +252,8 @@ impl Network for HttpNetwork<'_> {
         )
     }
 
-    fn download(&self, peer: &Reached, id: u64) -> Result<Snapshot, String> {
+    fn download(&self, peer: &Reached, id: u64) -> Result<Snapshot, Failure> {
         self.block_on(self.receive(peer, id))
-            .map_err(|error| error.to_string())
     }
 
     fn rejoin(&self, peer: &Reached, request: &RejoinRequest) -> Result<RejoinResponse, String> {

@@ -8,6 +8,10 @@ use super::case::Case;
 use super::survey::{Network, Reached, Response};
 use crate::member::copy;
 
+#[derive(Debug, thiserror::Error)]
+#[error("failed to apply the WAL to its database: {0}")]
+struct CatchUpError(#[source] Failure);
+
 impl Repair<'_> {
     pub(super) fn copy(
         &self,
@@ -85,7 +89,7 @@ impl Repair<'_> {
             return Ok(image);
         }
         self.replay(&case.found, Base::Peer(&image))
-            .map_err(|error| format!("failed to apply the WAL to its database: {error}").into())
+            .map_err(|error| CatchUpError(error).into())
     }
 
     /// Members share an archive, so its base snapshot can be another member's database.

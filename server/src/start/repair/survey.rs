@@ -5,6 +5,7 @@ use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::decision::{Evidence, Listing, Match, Peer, Progress, Running, Seen};
 use varve_state::directory::evidence::{Db, Finding, Log, Overlap, Restore};
+use varve_state::directory::repair::Failure;
 
 use super::Repair;
 use super::case::Case;
@@ -32,7 +33,7 @@ pub(crate) trait Network {
     fn confirm(&self, peer: &Reached, id: u64) -> Result<Standing, String>;
 
     /// Stores the peer's database as a received one. Returns the Raft snapshot that goes with it.
-    fn download(&self, peer: &Reached, id: u64) -> Result<Snapshot, String>;
+    fn download(&self, peer: &Reached, id: u64) -> Result<Snapshot, Failure>;
 
     fn rejoin(&self, peer: &Reached, request: &RejoinRequest) -> Result<RejoinResponse, String>;
 }
@@ -52,8 +53,8 @@ impl Network for Offline {
         Err(NOT_ASKED.to_owned())
     }
 
-    fn download(&self, _: &Reached, _: u64) -> Result<Snapshot, String> {
-        Err(NOT_ASKED.to_owned())
+    fn download(&self, _: &Reached, _: u64) -> Result<Snapshot, Failure> {
+        Err(NOT_ASKED.into())
     }
 
     fn rejoin(&self, _: &Reached, _: &RejoinRequest) -> Result<RejoinResponse, String> {
@@ -142,7 +143,10 @@ impl Repair<'_> {
                 Log::BeforeRestore | Log::Misplaced | Log::Foreign
             )
             || local.database.is_unpaired()
-            || local.has_no_data() && !case.flags.auto_rejoin && !case.flags.founds_cluster;
+            || local.has_no_data()
+                && !case.flags.auto_rejoin
+                && !case.flags.founds_cluster
+                && !case.progress.is_following;
         let network = if is_irrelevant { &Offline } else { network };
         let responses = network.ask(&case.peers, case.found.commit);
         let classify = |response| self.classify(case, response);

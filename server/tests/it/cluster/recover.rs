@@ -4,8 +4,8 @@ use std::process::Command;
 
 use varve_testkit::{member_args, program};
 
-use super::group::{Group, field, wait_for};
-use super::operator::{copy_dir, save, value, wipe};
+use super::group::{Group, etcd_36, field, wait_for};
+use super::operator::{copy_dir, save, value, wait_logged, wipe};
 use super::repair::{VALUE, failed_start, flip};
 use crate::harness::{binary, require_varve};
 
@@ -51,8 +51,7 @@ fn finish(command: &mut Command, code: i32) -> String {
     text
 }
 
-#[track_caller]
-fn plan(group: &Group, seat: usize, args: &[&str], code: i32) -> String {
+fn recover_command(group: &Group, seat: usize, args: &[&str]) -> Command {
     let member = &group.seats[seat];
     let mut command = Command::new(&member.program.path);
     command
@@ -68,7 +67,12 @@ fn plan(group: &Group, seat: usize, args: &[&str], code: i32) -> String {
         .arg("--initial-cluster-token=tkn")
         .args(group.flags.iter().chain(&member.flags))
         .args(args);
-    finish(&mut command, code)
+    command
+}
+
+#[track_caller]
+fn plan(group: &Group, seat: usize, args: &[&str], code: i32) -> String {
+    finish(&mut recover_command(group, seat, args), code)
 }
 
 #[track_caller]
@@ -195,9 +199,10 @@ fn the_peers_decide_whether_and_where_to_recover() {
     refuses(&group, 0, &["--follow"], "no recovered member responds");
     start_recovered(&mut group, 1);
     assert!(apply(&stale, 1).contains("already been recovered"));
-    assert!(plan(&group, 2, &[], 0).contains("needs no change"));
+    refuses(&group, 0, &[], "run `varve recover --follow`");
+    assert!(plan(&group, 2, &["--follow"], 0).contains("will now join"));
     let join = plan(&group, 0, &["--follow"], 0);
-    assert!(join.contains("Empty this member"), "{join}");
+    assert!(join.contains("at least as recent"), "{join}");
     apply(&join, 0);
     assert!(
         group.seats[0]
@@ -209,14 +214,107 @@ fn the_peers_decide_whether_and_where_to_recover() {
         group.start(seat, &[0, 1, 2], "new");
         assert_eq!(value(&group, seat, "later"), "x");
     }
+    group.seats[0].stop();
+    assert!(plan(&group, 0, &["--follow"], 0).contains("needs no change"));
+}
+
+fn stop_all(group: &mut Group) {
+    for seat in &mut group.seats {
+        seat.stop();
+    }
+}
+
+#[test]
+fn followers_join_the_recovered_cluster_or_none() {
+    for flag in ["--auto-rejoin=true", "--auto-rejoin=false"] {
+        let mut group = cluster(3, false, &[flag]);
+        stop_all(&mut group);
+        wipe(&mut group, 2);
+        // Like a member that was added without the token.
+        group.seats[0].flags = vec!["--initial-cluster-token=other".to_owned()];
+        apply(&plan(&group, 0, &[], 0), 0);
+        start_recovered(&mut group, 0);
+        apply(&plan(&group, 1, &["--follow"], 0), 0);
+        plan(&group, 2, &["--follow"], 0);
+        group.seats[0].kill();
+        // The second is like the first member of a cluster that has grown since.
+        for (seat, listed) in [(1, &[0, 1, 2][..]), (2, &[2])] {
+            std::fs::write(group.seats[seat].log(), "").unwrap();
+            group.start(seat, listed, "new");
+        }
+        for seat in [1, 2] {
+            wait_logged(&group, seat, r#""advice-code":"FOLLOWING""#);
+        }
+        group.start(0, &[0, 1, 2], "new");
+        for seat in [1, 2] {
+            group.wait_healthy(seat);
+            assert_eq!(value(&group, seat, "account"), VALUE);
+        }
+    }
+}
+
+#[test]
+fn a_follower_names_the_writes_that_it_loses_and_never_lowers_the_revision() {
+    let mut group = cluster(3, false, &[]);
+    group.seats[0].stop();
+    group.ctl_at_last(&[1], &["put", "later", "x"]);
+    group.seats[1].stop();
+    group.seats[2].stop();
+    apply(&plan(&group, 0, &[], 0), 0);
+    start_recovered(&mut group, 0);
+    let join = plan(&group, 1, &["--follow"], 0);
+    assert!(join.contains("The writes in between are lost"), "{join}");
+
+    group.seats[0].stop();
+    apply(&plan(&group, 1, &[], 0), 0);
+    start_recovered(&mut group, 0);
+    refuses(&group, 1, &["--follow"], "would repeat revisions");
+}
+
+#[test]
+fn the_members_that_only_a_source_knows_are_not_overlooked() {
+    let mut group = cluster(3, true, &[]);
+    let backup = save(&group);
+    wait_archived(&group, 0);
+    wipe(&mut group, 0);
+    // Like the first member of a cluster that has grown.
+    let alone = format!("--initial-cluster={}", group.initial_cluster(&[0]));
+    let from_backup = [&alone, "--use", text(&backup)];
+    refuses(&group, 0, &from_backup, "serves with a quorum");
+    // Unlike the latest state, a rewind stays the same while the cluster runs.
+    let planned = plan(&group, 0, &[&alone, "--to-revision=2"], 0);
+    let refusal = apply(&planned, 1);
+    assert!(refusal.contains("is running; stop it first"), "{refusal}");
+
+    group.seats[1].stop();
+    group.seats[2].stop();
+    let result = apply(&plan(&group, 0, &[&alone], 0), 0);
+    for part in [&group.seats[2].peer_url(), "both clusters can serve"] {
+        assert!(result.contains(part), "{result}");
+    }
+}
+
+#[test]
+#[ignore = "needs etcd 3.6 (VARVE_ETCD36)"]
+fn an_etcd_peer_is_compared_by_the_operator() {
+    let mut group = Group::new(vec![binary(), etcd_36().unwrap(), binary()]).unwrap();
+    group.start_all();
+    group.seats[0].stop();
+    wipe(&mut group, 2);
+    let plan = plan(&group, 0, &[], 0);
+    let step = plan
+        .lines()
+        .find(|line| line.contains("Print a plan on each"));
+    assert!(
+        step.is_some_and(|it| it.contains(&group.seats[1].peer_url())),
+        "{plan}"
+    );
 }
 
 #[test]
 fn a_member_that_the_recovered_cluster_does_not_list_never_starts_on_its_old_files() {
     let mut group = cluster(3, false, &[]);
-    for seat in &mut group.seats {
-        seat.stop();
-    }
+    stop_all(&mut group);
     apply(&plan(&group, 0, &["--alone"], 0), 0);
     group.restart(0);
     group.ctl_at_last(&[0], &["put", "later", "x"]);
@@ -227,7 +325,7 @@ fn a_member_that_the_recovered_cluster_does_not_list_never_starts_on_its_old_fil
     group.seats[1].flags = vec![format!("--join={}", group.seats[0].client_url())];
     refuses(&group, 1, &[], "run `varve recover --follow`");
     apply(&plan(&group, 1, &["--follow"], 0), 0);
-    assert!(plan(&group, 1, &["--follow"], 0).contains("needs no change"));
+    assert!(plan(&group, 1, &["--follow"], 0).contains("will now join"));
     group.start(1, &[0, 1, 2], "new");
     assert_eq!(value(&group, 1, "later"), "x");
 }
@@ -262,9 +360,7 @@ fn a_member_keeps_its_data_beside_a_cluster_that_started_empty() {
 #[test]
 fn no_member_chooses_between_two_recovered_clusters() {
     let mut group = cluster(3, false, &[]);
-    for seat in &mut group.seats {
-        seat.stop();
-    }
+    stop_all(&mut group);
     for seat in [0, 1] {
         apply(&plan(&group, seat, &[], 0), 0);
     }
@@ -522,17 +618,14 @@ fn members_with_join_form_the_recovered_cluster_without_its_learner() {
 }
 
 #[test]
-fn a_member_is_emptied_only_for_a_cluster_that_it_can_join_and_that_replaces_the_old_one() {
+fn a_member_is_not_emptied_while_its_old_cluster_serves() {
     let mut group = cluster(5, false, &[]);
     for seat in all(&group) {
         group.seats[seat].stop();
     }
     apply(&plan(&group, 0, &[], 0), 0);
     start_recovered(&mut group, 0);
-    // It was the first member of a cluster that has grown since.
-    let alone = format!("--initial-cluster={}", group.initial_cluster(&[1]));
-    refuses(&group, 1, &[&alone], "could create another cluster");
-    let join = plan(&group, 1, &[], 0);
+    let join = plan(&group, 1, &["--follow"], 0);
     for seat in [2, 3, 4] {
         group.start(seat, &[seat], "existing");
     }

@@ -54,6 +54,8 @@ pub struct Progress {
     pub is_stuck: bool,
     /// Whether the database is the other voter's, and still older than the one that it replaced.
     pub is_catching_up: bool,
+    /// Whether an operator has named the recovered cluster that this member must join.
+    pub is_following: bool,
     /// Whether a source has failed only because of the disk.
     pub has_disk_error: bool,
 }

@@ -1,4 +1,8 @@
 //! The rules of ADR 23, checked for every combination of local evidence with one peer, and for a sample with more.
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use varve_diagnosis::remedy::Remedy;
+
 use super::*;
 use crate::evidence::Local;
 
@@ -11,6 +15,7 @@ const UNTRIED: Progress = Progress {
     is_exhausted: false,
     is_stuck: false,
     is_catching_up: false,
+    is_following: false,
     has_disk_error: false,
 };
 const SOURCES: [Option<Source>; 3] = [None, Some(Source::Wal), Some(Source::Archive)];
@@ -107,6 +112,7 @@ fn progresses() -> Vec<Progress> {
         is_exhausted: d.pick(&BOOLS),
         is_stuck: false,
         is_catching_up: d.pick(&BOOLS),
+        is_following: false,
         has_disk_error: d.pick(&BOOLS),
     })
 }
@@ -357,7 +363,47 @@ fn check(evidence: &mut Evidence) {
             follows_the_rules(evidence, plan),
             "{plan:?} for {evidence:#?}"
         );
+        if let Plan::Stop(reason) = plan {
+            check_advice(reason, evidence);
+        }
     }
+}
+
+/// Tries one combination of the circumstances. The calls go through all of them in turn.
+fn check_advice(reason: Reason, e: &Evidence) {
+    static CALLS: AtomicUsize = AtomicUsize::new(0);
+    let mut d = Digits(CALLS.fetch_add(1, Ordering::Relaxed));
+    let has_quorum = e.any(|peer| peer.is_current);
+    let facts = Circumstances {
+        peers_have_quorum: has_quorum
+            || d.pick(&BOOLS) && e.any(|peer| peer.log == Match::Unreported),
+        quorum_is_behind: has_quorum && d.pick(&BOOLS),
+        partner_is_behind: d.pick(&BOOLS),
+        contradicts_donor: d.pick(&BOOLS),
+        wal_may_suffice: d.pick(&BOOLS),
+        can_continue_alone: d.pick(&BOOLS),
+    };
+    let (_, advice) = explain(reason, e, facts);
+    let is_true = match advice.code {
+        // These say that the other members have all the data.
+        "REPLACE" | "REJOIN" => facts.peers_have_quorum && !facts.quorum_is_behind,
+        "ONE_OF_TWO" => e.partner().is_some() && !facts.partner_is_behind,
+        "AWAIT_QUORUM" | "WAL_MAY_SUFFICE" => !facts.peers_have_quorum,
+        "RECOVER_SOLE" | "SOLE_WAL_MAY_SUFFICE" => e.peers.is_empty(),
+        _ => true,
+    };
+    let can_help = match advice.remedy {
+        Some(Remedy::AutoRepair) => !e.flags.auto_repair,
+        Some(Remedy::Rejoin) => !e.flags.auto_rejoin || reason == Reason::Archive,
+        Some(Remedy::RebuildFromWal) => facts.wal_may_suffice,
+        Some(Remedy::Recover) => !facts.peers_have_quorum || e.flags.force_new_cluster,
+        _ => true,
+    };
+    assert!(
+        is_true && can_help,
+        "{} for {reason:?}, {facts:?} and {e:#?}",
+        advice.code
+    );
 }
 
 #[test]
@@ -403,6 +449,45 @@ fn every_plan_follows_the_rules() {
             check(&mut evidence);
         }
     }
+}
+
+#[test]
+fn a_follower_joins_the_recovered_cluster_or_none() {
+    let (peers, progresses) = (peers(), progresses());
+    let mut rng = fastrand::Rng::with_seed(1);
+    let mut joins = 0;
+    for (flags, local) in members()
+        .into_iter()
+        .filter(|(_, local)| local.has_no_data() && local.restore != Restore::Unfinished)
+    {
+        for (at, peer) in peers.iter().enumerate().step_by(7) {
+            let other = peers[peers.len() - 1 - at % 8];
+            let evidence = Evidence {
+                flags,
+                local,
+                peers: [other, *peer][..rng.usize(..3)].to_vec(),
+                progress: Progress {
+                    is_following: true,
+                    ..progresses[rng.usize(..progresses.len())]
+                },
+                waited: rng
+                    .choice([Duration::ZERO, PEER_WAIT, REJOIN_WAIT])
+                    .unwrap(),
+            };
+            let lists = |test: fn(Listing) -> bool| evidence.any(|peer| test(peer.listing));
+            let plan = decide(&evidence);
+            joins += usize::from(matches!(plan, Plan::Join(_)));
+            let is_allowed = match plan {
+                Plan::Join(_) => lists(|it| it == Listing::Unstarted),
+                Plan::Rejoin(_) => flags.auto_rejoin && lists(Listing::has_run),
+                Plan::Wait => evidence.waited < REJOIN_WAIT,
+                Plan::Stop(_) => evidence.waited >= REJOIN_WAIT || lists(Listing::has_run),
+                _ => false,
+            };
+            assert!(is_allowed, "{plan:?} for {evidence:#?}");
+        }
+    }
+    assert!(joins > 0);
 }
 
 #[test]

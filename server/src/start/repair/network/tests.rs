@@ -91,8 +91,8 @@ fn network(quota: Option<i64>, donor: Donor, wait: Wait<'_>) -> (HttpNetwork<'_>
     (HttpNetwork::with_wait(&repair, client, wait), peer)
 }
 
-fn assert_checked(download: Result<Snapshot, String>) {
-    let error = download.unwrap_err();
+fn assert_checked(download: Result<Snapshot, Failure>) {
+    let error = download.unwrap_err().to_string();
     assert!(error.contains("received database is corrupt"), "{error}");
 }
 
