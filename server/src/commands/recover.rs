@@ -102,8 +102,10 @@ fn recover(args: &Args) -> Result<(), Failure> {
         return service::start(args);
     }
 
+    // A follower takes nothing from the archive, which the recovered cluster may be writing.
+    let archive = config.archive.as_ref().filter(|_| !args.follow);
     let request = Request {
-        archive: config.archive.as_ref().map(|archive| archive.url.clone()),
+        archive: archive.map(|archive| archive.url.clone()),
         keys: config.archive_keys()?,
         sources: args.sources.clone(),
         only: args.only.clone(),
@@ -145,9 +147,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
             )));
             return service::start(args);
         }
-        (Verdict::Follow(peer, target), _) => {
-            Ok((report.join(&peer, &target), Action::Follow(target)))
-        }
+        (Verdict::Follow(_, target), _) => Ok((report.join(&target), Action::Follow(target))),
         (Verdict::Recover, Ok(chosen)) => {
             let members = members(args, &config, chosen.members().or(survey.own_members()))?;
             Ok((

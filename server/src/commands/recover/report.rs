@@ -123,11 +123,11 @@ impl<'a> Report<'a> {
     }
 
     /// Returns the plan's ID.
-    pub(super) fn join(&mut self, peer: &str, target: &Target) -> String {
+    pub(super) fn join(&mut self, target: &Target) -> String {
         self.later_steps = vec![self.start()];
         let plan = vec![
             format!(
-                "Empty this member, so that it joins cluster {:x}, and gets its data from {peer}.",
+                "Empty this member, so that it joins cluster {:x} and gets its data from there.",
                 target.cluster_id
             ),
             self.loss(target),
