@@ -26,6 +26,7 @@ pub use self::source::Source;
 pub use self::swap::{Record, Swap};
 use crate::directory::advice::absolute;
 use crate::directory::shell;
+use crate::evidence::Journal;
 use crate::layout::DataDir;
 use crate::replay::Scratch;
 
@@ -88,12 +89,30 @@ fn is_same(a: &str, b: &str) -> bool {
     resolve(a) == resolve(b)
 }
 
+/// The directories with the files of a follower that has not joined its cluster yet, and which still exist.
+fn moved_files(request: &Request) -> impl Iterator<Item = String> {
+    let Request { fs, dir, .. } = request;
+    // The member's own source reports an unreadable journal.
+    let name = Journal::read(fs, dir)
+        .ok()
+        .and_then(|journal| journal.moved_to);
+    let paths = name
+        .into_iter()
+        .flat_map(|name| [dir.root.join(&name), dir.wal.join(&name)]);
+    paths
+        .filter(|path| fs.exists(path).unwrap_or(true))
+        .map(|path| path.display().to_string())
+}
+
 impl<'a> Survey<'a> {
     /// Reads every source completely, except for an archive's base snapshot.
     pub fn read(request: &'a Request) -> Self {
         let mut sources = vec![Source::of_member(request)];
         let is_own_wal = |name: &str| is_same(&request.dir.wal.to_string_lossy(), name);
-        for name in (request.archive.iter().chain(&request.sources)).chain(&request.only) {
+        let moved = moved_files(request).filter(|_| sources[0].database.is_none());
+        let moved: Vec<_> = moved.collect();
+        let named = request.archive.iter().chain(&request.sources);
+        for name in named.chain(&request.only).chain(&moved) {
             if !is_own_wal(name) && !sources.iter().any(|known| is_same(&known.name, name)) {
                 sources.push(Source::named(request, name));
             }

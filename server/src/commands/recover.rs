@@ -141,7 +141,8 @@ fn recover(args: &Args) -> Result<(), Failure> {
         (Verdict::Follow(peer, target), _) if survey.sources[0].is_empty() => {
             service::check_stopped(args)?;
             service::create_directories(args, &request.dir)?;
-            follow(&request.fs, &request.dir, &target)?;
+            let moved_to = Journal::read(&request.fs, &request.dir)?.moved_to;
+            follow(&request.fs, &request.dir, &target, moved_to)?;
             print(&report.start_only(&format!(
                 "This member is empty, and will now join {peer} and no other cluster."
             )));
@@ -186,7 +187,8 @@ fn recover(args: &Args) -> Result<(), Failure> {
                 build(args, &config, (&survey, chosen), members, &root)?
             }
             Action::Follow(target) => {
-                follow(&request.fs, &DataDir::new(&root, None), target)?;
+                let moved_to = Some(report.replaced().to_owned());
+                follow(&request.fs, &DataDir::new(&root, None), target, moved_to)?;
                 (String::new(), None)
             }
         };
@@ -219,9 +221,15 @@ fn recover(args: &Args) -> Result<(), Failure> {
 }
 
 /// Records the cluster that the empty member in `dir` must join. Its settings alone could create the old one again.
-fn follow(fs: &DynFs, dir: &DataDir, target: &Target) -> Result<(), StartError> {
+fn follow(
+    fs: &DynFs,
+    dir: &DataDir,
+    target: &Target,
+    moved_to: Option<String>,
+) -> Result<(), StartError> {
     let journal = Journal {
         follows: Some(target.cluster_id),
+        moved_to,
         peer_urls: target.peer_urls.clone(),
         ..Journal::default()
     };

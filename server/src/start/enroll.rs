@@ -131,11 +131,18 @@ impl Enrollment {
                 }
             }
         };
+        let cluster_id = roster.cluster.cluster_id;
+        if let Some(other) = repair.journal()?.follows.filter(|id| *id != cluster_id) {
+            let what = format!(
+                "--join leads to cluster {cluster_id:x}, but member/repair names the recovered cluster {other:x}"
+            );
+            return Err(Setback::stop(&what, advice::FOLLOWING));
+        }
         let members: Vec<_> = roster.cluster.members().cloned().collect();
         let listed = network.block_on(listed_as(&members, &own_urls));
         let own_id = listed.as_ref().map(|own| own.id);
         let mut record = JoinRecord {
-            cluster_id: roster.cluster.cluster_id,
+            cluster_id,
             member_id: None,
             promotes: !config.serve_as_learner,
             peers: roster.peers(own_id),

@@ -97,6 +97,8 @@ pub struct Journal {
     pub has_joined: bool,
     /// The cluster that `varve recover --follow` has told this empty member to join, through `peer_urls`.
     pub follows: Option<u64>,
+    /// The name of the directories to which that command moved its files. They are its data until it has joined.
+    pub moved_to: Option<String>,
 
     /// The replacement of the database, from the time that it is durable until it is installed.
     pub installing: Option<Image>,

@@ -4,7 +4,7 @@ use sha2::{Digest as _, Sha256};
 use varve_raftnode::membership::Cluster;
 use varve_state::directory::advice::absolute;
 use varve_state::directory::shell;
-use varve_state::disaster::{Chosen, Survey};
+use varve_state::disaster::{Chosen, Provenance, Survey};
 
 use super::args::Args;
 use super::peers::{Peers, State, Target};
@@ -125,35 +125,34 @@ impl<'a> Report<'a> {
     /// Returns the plan's ID.
     pub(super) fn join(&mut self, target: &Target) -> String {
         self.later_steps = vec![self.start()];
-        let plan = vec![
+        let mut plan = vec![
             format!(
                 "Empty this member, so that it joins cluster {:x} and gets its data from there.",
                 target.cluster_id
             ),
-            self.loss(target),
+            "That cluster does not get any writes that only this member has. `etcd-dump-db diff` can find them in the moved files.".to_owned(),
         ];
+        plan.extend(target.provenance.and_then(|it| self.comparison(it)));
         self.add_plan(plan, Vec::new(), "")
     }
 
-    /// What this member has that the recovery did not use.
-    fn loss(&self, target: &Target) -> String {
-        const KEEP: &str = "To keep them instead, stop all members, and recover this one, with --use and its data directory.";
-        let (own @ (term, index), _) = self.survey.own_end();
-        let source = target
-            .provenance
-            .map(|it| (it.source_cluster_id, it.source_end));
-        match (self.survey.sources[0].cluster_id, source) {
-            (Some(id), Some((Some(theirs), _))) if id != theirs => format!(
-                "Warning: this member's data is from cluster {id:x}, and the recovery used cluster {theirs:x}. Its writes are lost. {KEEP}"
-            ),
+    /// States only positions. Equal IDs and a lower index do not prove that the recovered data includes this member's.
+    fn comparison(&self, recovery: Provenance) -> Option<String> {
+        let (own, _) = self.survey.own_end();
+        let (term, index) = recovery.source_end;
+        match (
+            self.survey.sources[0].cluster_id,
+            recovery.source_cluster_id,
+        ) {
+            (Some(id), Some(theirs)) if id != theirs => Some(format!(
+                "Warning: this member's data is from cluster {id:x}, and the last recovery used cluster {theirs:x}, so they cannot be compared."
+            )),
             // A rewind to a revision has no position, and a database of etcd 3.4 no term.
-            (_, Some((_, end @ (1.., _)))) if own > end => format!(
-                "Warning: this member's log ends at term {term}, index {index}, and the recovered data at term {}, index {}. \
-                 The writes in between are lost. {KEEP}",
-                end.0, end.1
-            ),
-            (Some(_), Some((Some(_), (1.., _)))) => "The recovered data is at least as recent as this member's.".to_owned(),
-            _ => "Writes that only this member has are lost. The recovered member does not report enough to compare them.".to_owned(),
+            _ if term > 0 && own > (term, index) => Some(format!(
+                "Warning: this member's log goes on to term {}, index {}, and the recovered data ended at term {term}, index {index}.",
+                own.0, own.1
+            )),
+            _ => None,
         }
     }
 

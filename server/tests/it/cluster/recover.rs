@@ -202,7 +202,7 @@ fn the_peers_decide_whether_and_where_to_recover() {
     refuses(&group, 0, &[], "run `varve recover --follow`");
     assert!(plan(&group, 2, &["--follow"], 0).contains("will now join"));
     let join = plan(&group, 0, &["--follow"], 0);
-    assert!(join.contains("at least as recent"), "{join}");
+    assert!(!join.contains("Warning"), "{join}");
     apply(&join, 0);
     assert!(
         group.seats[0]
@@ -254,7 +254,7 @@ fn followers_join_the_recovered_cluster_or_none() {
 }
 
 #[test]
-fn a_follower_names_the_writes_that_it_loses_and_never_lowers_the_revision() {
+fn a_follower_warns_of_its_longer_log_and_never_lowers_the_revision() {
     let mut group = cluster(3, false, &[]);
     group.seats[0].stop();
     group.ctl_at_last(&[1], &["put", "later", "x"]);
@@ -263,12 +263,53 @@ fn a_follower_names_the_writes_that_it_loses_and_never_lowers_the_revision() {
     apply(&plan(&group, 0, &[], 0), 0);
     start_recovered(&mut group, 0);
     let join = plan(&group, 1, &["--follow"], 0);
-    assert!(join.contains("The writes in between are lost"), "{join}");
+    assert!(join.contains("this member's log goes on"), "{join}");
 
     group.seats[0].stop();
     apply(&plan(&group, 1, &[], 0), 0);
     start_recovered(&mut group, 0);
     refuses(&group, 1, &["--follow"], "would repeat revisions");
+}
+
+#[test]
+fn a_follower_that_has_not_joined_still_offers_its_old_files() {
+    let dir = crate::harness::scratch();
+    for has_wal_dir in [false, true] {
+        require_varve();
+        let mut group = Group::new(vec![binary(); 3]).unwrap();
+        let wal = format!("--wal-dir={}", dir.path().join("wal").display());
+        group.seats[1].flags = Vec::from_iter(has_wal_dir.then_some(wal));
+        group.start_all();
+        group.ctl(&[1], &["put", "account", VALUE]);
+        stop_all(&mut group);
+        apply(&plan(&group, 0, &[], 0), 0);
+        start_recovered(&mut group, 0);
+        apply(&plan(&group, 1, &["--follow"], 0), 0);
+        // A second one must not forget them.
+        plan(&group, 1, &["--follow"], 0);
+        wipe(&mut group, 0);
+        apply(&plan(&group, 1, &["--alone"], 0), 0);
+        group.restart(1);
+        assert_eq!(value(&group, 1, "account"), VALUE);
+    }
+}
+
+#[test]
+fn a_follower_does_not_add_itself_to_a_later_cluster() {
+    let mut group = cluster(2, false, &[]);
+    let recover_alone = |group: &mut Group| {
+        group.seats[0].stop();
+        apply(&plan(group, 0, &["--alone"], 0), 0);
+        group.restart(0);
+    };
+    wipe(&mut group, 1);
+    recover_alone(&mut group);
+    group.seats[1].flags = vec![format!("--join={}", group.seats[0].client_url())];
+    plan(&group, 1, &["--follow"], 0);
+    recover_alone(&mut group);
+    group.start(1, &[0, 1], "new");
+    wait_logged(&group, 1, "but member/repair names the recovered cluster");
+    assert_eq!(group.ctl(&[0], &["member", "list"]).lines().count(), 1);
 }
 
 #[test]
