@@ -124,6 +124,8 @@ pub(crate) struct Advice {
     pub(crate) bootstrap: bool,
     /// The remedy is to add `--auto-rejoin`.
     pub(crate) rejoin: bool,
+    /// The remedy is to turn on `--auto-repair`.
+    pub(crate) auto_repair: bool,
     /// The shell command that moves the member's files aside before its replacement.
     pub(crate) move_command: Option<String>,
     /// The runbook ends with `varve recover` on the member that has the best data.

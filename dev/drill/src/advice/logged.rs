@@ -73,6 +73,7 @@ impl Advice {
         };
         Some(Self {
             rejoin: remedy == "Rejoin",
+            auto_repair: remedy == "AutoRepair",
             repair: matches!(remedy, "Repair" | "RebuildFromWal"),
             move_command: command_of("MoveAside"),
             recover: command_of("Recover"),

@@ -137,6 +137,12 @@ impl World {
     /// Returns what was done and the member that must serve as a result, or `None` if there is no remedy. Fails with
     /// [`Skip`] if the drill cannot apply the remedy.
     fn follow(&mut self, name: Name, advice: &Advice) -> Result<Option<(String, Name)>> {
+        if advice.auto_repair {
+            self.member(name)
+                .step_flags
+                .push(("auto-repair", "true".to_owned()));
+            return self.restart_after_adding(name, "--auto-repair", |next| next.auto_repair);
+        }
         let peers = self.voters_of(self.members[&name].history());
         let advice = &match self.repair(name, advice)? {
             Repair::Applied if !self.await_outcomes(&[name], DEADLINE)?.is_empty() => {
@@ -157,7 +163,8 @@ impl World {
         }
         if advice.replace && !self.settle(&peers)?.is_empty() {
             if advice.rejoin {
-                return self.enable_rejoin(name);
+                self.member(name).config.auto_rejoin = true;
+                return self.restart_after_adding(name, "--auto-rejoin", |next| next.rejoin);
             }
             self.replace_as_advised(name, advice)?;
             return Ok(Some((
@@ -234,15 +241,19 @@ impl World {
         Ok(None)
     }
 
-    /// The member may then need more help, but not the same again.
-    fn enable_rejoin(&mut self, name: Name) -> Result<Option<(String, Name)>> {
+    /// Restarts a member that has been given `flag`. It may then need more help, but not the same again.
+    fn restart_after_adding(
+        &mut self,
+        name: Name,
+        flag: &str,
+        is_same: fn(&Advice) -> bool,
+    ) -> Result<Option<(String, Name)>> {
         self.stop(name)?;
-        self.member(name).config.auto_rejoin = true;
         self.launch(name)?;
         let is_done = !self.await_outcomes(&[name], DEADLINE)?.is_empty();
         match self.message(name) {
-            Some(next) if !is_done && !next.advice.rejoin => self.follow(name, &next.advice),
-            _ => Ok(Some((format!("added --auto-rejoin to {name}"), name))),
+            Some(next) if !is_done && !is_same(&next.advice) => self.follow(name, &next.advice),
+            _ => Ok(Some((format!("added {flag} to {name}"), name))),
         }
     }
 
@@ -269,8 +280,9 @@ impl World {
 
     /// Where to run `varve recover`, and how. The runbook prefers a member that has data.
     fn recovery(&mut self, name: Name, peers: &[Name], advice: &Advice) -> Option<(Name, String)> {
-        let mut candidates = [name].into_iter().chain(peers.iter().copied());
-        let source = candidates.find(|it| advice.starts_over && self.has_database(*it));
+        let candidates = [name].into_iter().chain(peers.iter().copied());
+        let with_data = candidates.filter(|it| advice.starts_over && self.has_database(*it));
+        let source = with_data.min_by_key(|it| self.members[it].contents.harm.log);
         match (source, &advice.recover) {
             (source, Some(command)) if source.is_none_or(|it| it == name) => {
                 Some((name, command.clone()))
@@ -312,7 +324,8 @@ impl World {
         command: &str,
         advice: &Advice,
     ) -> Result<bool> {
-        const CHOICES: [&str; 3] = [
+        const CHOICES: [&str; 4] = [
+            "To go without it, pass ",
             "To choose, pass ",
             "To accept it, pass ",
             "To return to it, pass ",
