@@ -58,6 +58,15 @@ pub struct Survey<'a> {
     candidates: Vec<Candidate>,
 }
 
+#[derive(Clone, Copy, Debug)]
+pub struct OwnEnd {
+    pub cluster_id: Option<u64>,
+    /// The term and the index.
+    pub entry: (u64, u64),
+    /// The database's, which may be behind the WAL.
+    pub revision: i64,
+}
+
 /// The data that a recovery uses.
 #[derive(Clone, Copy, Debug)]
 pub struct Chosen<'a> {
@@ -118,6 +127,7 @@ impl<'a> Survey<'a> {
             }
         }
         for (at, source) in sources.iter_mut().enumerate() {
+            source.is_own = at == 0 || moved.iter().any(|name| is_same(&source.name, name));
             source.is_allowed = if request.only.is_empty() {
                 !request.wants_archive() || is_url(&source.name)
             } else {
@@ -144,12 +154,18 @@ impl<'a> Survey<'a> {
         self.sources[0].members()
     }
 
-    /// The term and the index of the last entry in the member's own files, and the revision of its database.
-    pub fn own_end(&self) -> ((u64, u64), i64) {
-        let own = &self.sources[0];
-        let end = own.ends().map(|it| (it.term, it.index)).max();
-        let revision = own.database.as_ref().map(|it| it.position.revision);
-        (end.unwrap_or_default(), revision.unwrap_or(0))
+    /// Where the member's own data ends, including any that `--follow` has moved aside.
+    pub fn own_end(&self) -> OwnEnd {
+        let own = || self.sources.iter().filter(|it| it.is_own);
+        let ends = own().flat_map(Source::ends).map(|it| (it.term, it.index));
+        let revisions = own().filter_map(|it| Some(it.database.as_ref()?.position.revision));
+        OwnEnd {
+            cluster_id: own()
+                .filter(|it| !it.is_empty())
+                .find_map(|it| it.cluster_id),
+            entry: ends.max().unwrap_or_default(),
+            revision: revisions.max().unwrap_or(0),
+        }
     }
 
     /// Returns the reason for the operator if no data can be chosen.
@@ -315,7 +331,11 @@ impl Chosen<'_> {
             ));
         }
         for (at, source) in sources.iter().enumerate() {
-            let is_included = |last| candidate.includes(last, sources) == Some(true);
+            // The entries of a member that has never run have no fingerprints.
+            let is_whole = candidate.method == Method::Member && at == candidate.base;
+            let is_included = |last: Position| {
+                is_whole && last.index <= end || candidate.includes(last, sources) == Some(true)
+            };
             let mut ends = source.ends().peekable();
             if ends.peek().is_none() || ends.all(is_included) {
                 continue;

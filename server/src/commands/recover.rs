@@ -131,20 +131,31 @@ fn recover(args: &Args) -> Result<(), Failure> {
         request.is_deliberate(),
         args.follow,
     );
+    let is_empty = survey.sources[0].is_empty();
+    // Files without entries do not replace the ones that an earlier `--follow` has moved.
+    let moved_to = is_empty
+        .then(|| Journal::read(&request.fs, &request.dir))
+        .transpose()?
+        .and_then(|it| it.moved_to);
     let plan = match (verdict, chosen) {
         (Verdict::Stop(reason), _) | (Verdict::Recover, Err(reason)) => Err(reason),
         (Verdict::Start(peer), _) => {
             print(&report.start_only(&format!("This member needs no change to join {peer}.")));
             return service::start(args);
         }
-        // There is nothing to lose, and so no plan to review.
-        (Verdict::Follow(peer, target), _) if survey.sources[0].is_empty() => {
+        // There is nothing to move, and so no plan to review. Even a WAL without entries would name another cluster.
+        (Verdict::Follow(peer, target), _)
+            if is_empty && !varve_raftnode::has_wal(&request.fs, &request.dir.wal)? =>
+        {
             service::check_stopped(args)?;
             service::create_directories(args, &request.dir)?;
-            let moved_to = Journal::read(&request.fs, &request.dir)?.moved_to;
             follow(&request.fs, &request.dir, &target, moved_to)?;
+            let warning = report
+                .comparison(&target)
+                .map(|line| line + "\n")
+                .unwrap_or_default();
             print(&report.start_only(&format!(
-                "This member is empty, and will now join {peer} and no other cluster."
+                "{warning}This member is empty, and will now join {peer} and no other cluster."
             )));
             return service::start(args);
         }
@@ -187,7 +198,9 @@ fn recover(args: &Args) -> Result<(), Failure> {
                 build(args, &config, (&survey, chosen), members, &root)?
             }
             Action::Follow(target) => {
-                let moved_to = Some(report.replaced().to_owned());
+                let moved_to = moved_to
+                    .clone()
+                    .or_else(|| Some(report.replaced().to_owned()));
                 follow(&request.fs, &DataDir::new(&root, None), target, moved_to)?;
                 (String::new(), None)
             }

@@ -45,6 +45,8 @@ pub struct Source {
     pub time: Option<String>,
     /// Whether it may supply data.
     pub is_allowed: bool,
+    /// Whether it is the member's directory, or has the files that `--follow` moved from there.
+    pub(super) is_own: bool,
     pub is_unreadable: bool,
     /// Whether a running member has locked it.
     pub is_in_use: bool,

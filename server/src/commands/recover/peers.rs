@@ -3,6 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use varve_raftnode::membership::Cluster;
+use varve_state::directory::evidence::FIRST_TERM;
 use varve_state::disaster::{Chosen, Provenance, Survey};
 
 use super::Failure;
@@ -291,14 +292,16 @@ impl Peers {
         if survey.sources[0].cluster_id == Some(cluster_id) {
             return Verdict::Start(name.to_owned());
         }
-        let (_, own) = survey.own_end();
-        if let Some(theirs) = restored
-            .and_then(|it| it.revision)
-            .filter(|theirs| *theirs < own)
-        {
+        // No client has seen the revision of a recovery that never had a leader.
+        let own = Some(survey.own_end()).filter(|own| own.entry.0 != FIRST_TERM);
+        let revisions = own
+            .map(|own| own.revision)
+            .zip(restored.and_then(|it| it.revision));
+        if let Some((own, theirs)) = revisions.filter(|(own, theirs)| theirs < own) {
             return Verdict::Stop(format!(
-                "this member is at revision {own}, and {name} only at {theirs}, so joining it would repeat revisions. \
-                 Stop that member's cluster, and run `varve recover` here"
+                "this member is at revision {own}, and {name} only at {theirs}, so joining it would repeat revisions. Each may have \
+                 writes that the other lacks. Stop all members, run `varve recover` on the one whose data you want, which raises \
+                 the revision above both, and then run --follow on the others"
             ));
         }
         let states = || {

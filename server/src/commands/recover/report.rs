@@ -4,7 +4,7 @@ use sha2::{Digest as _, Sha256};
 use varve_raftnode::membership::Cluster;
 use varve_state::directory::advice::absolute;
 use varve_state::directory::shell;
-use varve_state::disaster::{Chosen, Provenance, Survey};
+use varve_state::disaster::{Chosen, OwnEnd, Survey};
 
 use super::args::Args;
 use super::peers::{Peers, State, Target};
@@ -132,18 +132,20 @@ impl<'a> Report<'a> {
             ),
             "That cluster does not get any writes that only this member has. `etcd-dump-db diff` can find them in the moved files.".to_owned(),
         ];
-        plan.extend(target.provenance.and_then(|it| self.comparison(it)));
+        plan.extend(self.comparison(target));
         self.add_plan(plan, Vec::new(), "")
     }
 
     /// States only positions. Equal IDs and a lower index do not prove that the recovered data includes this member's.
-    fn comparison(&self, recovery: Provenance) -> Option<String> {
-        let (own, _) = self.survey.own_end();
+    pub(super) fn comparison(&self, target: &Target) -> Option<String> {
+        let recovery = target.provenance?;
+        let OwnEnd {
+            cluster_id,
+            entry: own,
+            ..
+        } = self.survey.own_end();
         let (term, index) = recovery.source_end;
-        match (
-            self.survey.sources[0].cluster_id,
-            recovery.source_cluster_id,
-        ) {
+        match (cluster_id, recovery.source_cluster_id) {
             (Some(id), Some(theirs)) if id != theirs => Some(format!(
                 "Warning: this member's data is from cluster {id:x}, and the last recovery used cluster {theirs:x}, so they cannot be compared."
             )),

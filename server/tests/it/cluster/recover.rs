@@ -266,7 +266,15 @@ fn a_follower_warns_of_its_longer_log_and_never_lowers_the_revision() {
     assert!(join.contains("this member's log goes on"), "{join}");
 
     group.seats[0].stop();
-    apply(&plan(&group, 1, &[], 0), 0);
+    apply(&plan(&group, 1, &["--alone"], 0), 0);
+    let again = plan(&group, 1, &["--alone"], 0);
+    assert!(!again.contains("may have writes"), "{again}");
+    start_recovered(&mut group, 0);
+    // No client has seen the later recovery yet.
+    plan(&group, 1, &["--follow"], 0);
+    group.seats[0].stop();
+    group.restart(1);
+    group.seats[1].stop();
     start_recovered(&mut group, 0);
     refuses(&group, 1, &["--follow"], "would repeat revisions");
 }
@@ -292,6 +300,36 @@ fn a_follower_that_has_not_joined_still_offers_its_old_files() {
         group.restart(1);
         assert_eq!(value(&group, 1, "account"), VALUE);
     }
+}
+
+#[test]
+fn a_follower_that_got_no_data_joins_a_later_recovery() {
+    let mut group = cluster(5, false, &[]);
+    group.seats[0].stop();
+    group.ctl_at_last(&[1], &["put", "later", "x"]);
+    for seat in 1..5 {
+        group.seats[seat].stop();
+    }
+    apply(&plan(&group, 0, &[], 0), 0);
+    start_recovered(&mut group, 0);
+    apply(&plan(&group, 1, &["--follow"], 0), 0);
+    std::fs::write(group.seats[1].log(), "").unwrap();
+    start_recovered(&mut group, 1);
+    wait_logged(&group, 1, "starting an etcd server");
+    for seat in [0, 1] {
+        group.seats[seat].kill();
+    }
+    apply(&plan(&group, 0, &["--alone"], 0), 0);
+    group.restart(0);
+    group.seats[1].flags = vec![format!("--join={}", group.seats[0].client_url())];
+    apply(&plan(&group, 1, &["--follow"], 0), 0);
+    let again = plan(&group, 1, &["--follow"], 0);
+    assert!(
+        again.contains("before-recovery-1") && again.contains("Warning"),
+        "{again}"
+    );
+    group.start(1, &all(&group), "new");
+    assert_eq!(value(&group, 1, "account"), VALUE);
 }
 
 #[test]
