@@ -71,6 +71,8 @@
 mod cluster;
 mod console;
 mod pages;
+#[doc(hidden)]
+pub mod probe;
 mod serve;
 mod site;
 mod text;

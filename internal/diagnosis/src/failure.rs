@@ -1,9 +1,6 @@
 //! Why a request to a member failed. The cause is classified where it occurs, and the text is only for display.
-use std::error::Error as StdError;
-use std::{fmt, io};
+use std::fmt;
 
-use varve_client::tls::Refusal;
-use varve_client::{Code, Error};
 use varve_proto::rpc::RpcError;
 
 const LOGIN_ERRORS: [RpcError; 4] = [
@@ -30,6 +27,16 @@ pub enum Cause {
     Unknown,
 }
 
+/// Why a TLS handshake failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    Expired,
+    OtherName,
+    Untrusted,
+    /// The server rejected this client.
+    ByPeer,
+}
+
 impl Cause {
     /// Whether the member counts as down. After any other failure, it may be healthy.
     pub fn is_down(self) -> bool {
@@ -40,29 +47,11 @@ impl Cause {
         matches!(self, Self::OtherMember | Self::OtherCluster)
     }
 
-    /// Classifies the error of a dial, or of an HTTP exchange.
-    pub fn of_transport(error: &(dyn StdError + 'static)) -> Self {
-        use io::ErrorKind as Kind;
-        if let Some(refusal) = Refusal::of(error) {
-            return Self::TlsRejected(refusal);
-        }
-        match error.downcast_ref().map(io::Error::kind) {
-            Some(Kind::ConnectionRefused | Kind::HostUnreachable | Kind::NotFound) => Self::Refused,
-            Some(Kind::TimedOut) => Self::TimedOut,
-            _ => Self::Unknown,
-        }
-    }
-
-    /// Classifies the error of a request that reached a server. etcd's errors differ only in their messages.
-    pub(crate) fn of_response(error: &Error) -> Self {
-        let Some(status) = error.status() else {
-            return Self::Unknown;
-        };
-        if status.code == Code::DeadlineExceeded
-            || status.message.starts_with(RpcError::Timeout.text())
-        {
+    /// Classifies a server's error. etcd's errors differ only in their messages.
+    pub fn of_response(message: &str) -> Self {
+        if message.starts_with(RpcError::Timeout.text()) {
             Self::TimedOut
-        } else if LOGIN_ERRORS.iter().any(|it| status.message == it.text()) {
+        } else if LOGIN_ERRORS.iter().any(|it| message.starts_with(it.text())) {
             Self::LoginRejected
         } else {
             Self::Unknown
@@ -82,7 +71,7 @@ impl Cause {
             Self::TlsRejected(Refusal::OtherName)
         } else if has_x509 || text.contains("invalid peer certificate") {
             Self::TlsRejected(Refusal::Untrusted)
-        } else if LOGIN_ERRORS.iter().any(|it| text.starts_with(it.text())) {
+        } else if Self::of_response(text) == Self::LoginRejected {
             Self::LoginRejected
         } else {
             Self::Refused
@@ -103,12 +92,6 @@ impl Failure {
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Self {
-        Self::new(Cause::of_response(&error), error)
-    }
-}
-
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
@@ -116,7 +99,7 @@ impl fmt::Display for Failure {
 }
 
 /// Removes gRPC's wrapping from a connection error.
-pub(crate) fn plain(why: &str) -> &str {
+pub fn plain(why: &str) -> &str {
     let reason = why.rsplit_once("Error while dialing: ");
     reason.map_or(why, |(_, reason)| reason.trim_end_matches('"'))
 }

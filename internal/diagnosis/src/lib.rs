@@ -2,7 +2,7 @@
 //!
 //! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
 //!
-//! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The rules do no I/O.
+//! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The crate does no I/O.
 //!
 //! Quorum loss is always the first finding, and no finding recommends a step that needs quorum until it is restored.
 //!
@@ -15,8 +15,6 @@ pub mod advice;
 pub mod failure;
 mod metrics;
 pub mod prefixes;
-#[doc(hidden)]
-pub mod probe;
 #[doc(hidden)]
 pub mod remedy;
 pub mod reports;

@@ -10,6 +10,7 @@ use varve_client::proto::etcdserverpb::{
 };
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method, TlsPolicy};
+use varve_console::probe::transport_cause;
 use varve_diagnosis::failure::{Cause, Failure as Failed};
 use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 use varve_rpc::fetch::{FetchError, send_once};
@@ -279,8 +280,8 @@ impl Http {
 }
 
 fn classify(error: &Error) -> Failed {
-    match (error.downcast_ref(), Cause::of_transport(&**error)) {
-        (Some(FetchError::Connect(cause)), _) => Failed::new(Cause::of_transport(cause), error),
+    match (error.downcast_ref(), transport_cause(&**error)) {
+        (Some(FetchError::Connect(cause)), _) => Failed::new(transport_cause(cause), error),
         (Some(FetchError::Protocol(_)), cause @ Cause::Unknown) => Failed::new(
             cause,
             format!(

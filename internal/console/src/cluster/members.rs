@@ -5,8 +5,9 @@ use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{Member, MemberListRequest, StatusResponse};
 use varve_client::{Client, Error};
 use varve_diagnosis::failure::Failure;
-use varve_diagnosis::probe::{self, query_member, verify_identity};
 use varve_diagnosis::{Metrics, Probed, name_of};
+
+use crate::probe::{self, query_member, verify_identity};
 
 /// How long a member may take before its page is shown without it.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -66,7 +67,7 @@ pub(crate) async fn look(client: &Client, requires_tls: bool) -> Result<Vec<Seen
         let query = move |url: String| async move {
             match client.at(&url) {
                 Ok(client) => verify(status(&client).await),
-                Err(error) => (Err(error.into()), Duration::ZERO),
+                Err(error) => (Err(probe::request_failure(&error)), Duration::ZERO),
             }
         };
         async move {

@@ -1,10 +1,8 @@
 //! Who answers, who leads, and who keeps up.
 use std::collections::BTreeMap;
 
-use varve_client::tls::Refusal;
-
 use super::{Cluster, Examined, Finding, Probed};
-use crate::failure::{Cause, plain};
+use crate::failure::{Cause, Refusal, plain};
 use crate::remedy::{Remedy, Subject};
 use crate::units::number;
 
@@ -95,7 +93,7 @@ fn unchecked(member: &Probed<'_>) -> Option<Finding> {
                 Refusal::Expired => "Check this machine's clock. Then renew the certificate, for example with `varveutl certs renew DIR`, and replace its file.",
                 Refusal::ByPeer => "Use a valid client certificate from a CA that this member trusts, with a name that it allows.",
                 Refusal::OtherName => "Issue the member a certificate that lists the host of its client URL.",
-                _ => "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
+                Refusal::Untrusted => "Specify the members' CA bundle with --trusted-ca-file (built-in console) or --cacert (varvectl).",
             }.to_owned(),
         ),
         Cause::LoginRejected => (

@@ -1,7 +1,6 @@
-use varve_proto::etcdserverpb::{AlarmType, ResponseHeader};
+use varve_proto::etcdserverpb::AlarmType;
 
 use super::*;
-use crate::probe::{query_member, verify_identity};
 use crate::reports::PrefixSpace;
 
 const REFUSED: &str = "connection refused";
@@ -392,30 +391,6 @@ fn a_host_name_is_not_a_certificate_error() {
     }
 }
 
-#[test]
-fn another_server_at_one_url_does_not_hide_the_error_at_another() {
-    for [best, other] in [
-        [Cause::Refused, Cause::OtherMember],
-        [Cause::Refused, Cause::OtherCluster],
-        [Cause::LoginRejected, Cause::Refused],
-        [Cause::Unknown, Cause::TimedOut],
-    ] {
-        for causes in [[best, other], [other, best]] {
-            let member = Member {
-                client_urls: vec!["0".to_owned(), "1".to_owned()],
-                ..Member::default()
-            };
-            let fail = |url: String| {
-                std::future::ready(Failure::new(causes[url.parse::<usize>().unwrap()], ""))
-            };
-            let query = query_member(&member, &[], false, fail, |it| Some(it));
-            let result = std::pin::pin!(query)
-                .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
-            assert_eq!(result, std::task::Poll::Ready(Ok(Failure::new(best, ""))));
-        }
-    }
-}
-
 /// The findings when the second and the third member fail alike.
 fn found_after(failure: Failure) -> Vec<Finding> {
     let (answers, failed) = (three(), Err(failure));
@@ -499,16 +474,8 @@ fn a_standby_is_promoted_and_never_forced() {
 
 #[test]
 fn another_servers_status_is_neither_health_nor_an_outage() {
-    let answers = three();
-    let verify = |cluster_id, member_id| {
-        let mut status = StatusResponse::default();
-        let header = status.header.insert(ResponseHeader::default());
-        (header.cluster_id, header.member_id) = (cluster_id, member_id);
-        verify_identity(&answers[1].member, 7, status)
-    };
-    assert!(verify(7, 2).is_ok());
-    for outcome in [verify(7, 1), verify(8, 2)] {
-        let found = found_after(outcome.unwrap_err());
+    for cause in [Cause::OtherMember, Cause::OtherCluster] {
+        let found = found_after(Failure::new(cause, ""));
         assert_eq!(found[0].what, "Member m2 could not be checked");
         assert_eq!(found[0].weight, Weight::Bad);
         assert!(!found.iter().any(|it| it.what.contains("reachable")));

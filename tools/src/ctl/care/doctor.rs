@@ -16,9 +16,8 @@ use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::{
     AlarmMember, AlarmRequest, MemberListRequest, MemberListResponse,
 };
-use varve_client::tls::Refusal;
 use varve_client::{Client, Code};
-use varve_diagnosis::failure::Cause;
+use varve_diagnosis::failure::{Cause, Refusal};
 use varve_diagnosis::{
     Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, Probed, checklist,
     diagnose_probed, own_urls, unassessed_disks,

@@ -6,8 +6,8 @@ use varve_client::proto::etcdserverpb::{
     Member, MemberListRequest, MemberListResponse, RangeRequest, StatusResponse,
 };
 use varve_client::{Client, Endpoint};
+use varve_console::probe::{self, query_member, verify_identity};
 use varve_diagnosis::failure::{Cause, Failure as Failed};
-use varve_diagnosis::probe::{self, query_member, verify_identity};
 use varve_diagnosis::{Metrics, Probed, name_of};
 
 use crate::ctl::context::{Context, checked};
@@ -206,7 +206,10 @@ async fn status(
     client: &Client,
     endpoint: &str,
 ) -> Result<(StatusResponse, Duration), Failed> {
-    let member = client.at(endpoint)?.with_timeout(timeout(context));
+    let member = client
+        .at(endpoint)
+        .map_err(|error| probe::request_failure(&error))?;
+    let member = member.with_timeout(timeout(context));
     let status = status_of(context, &member).await?;
     let started = Instant::now();
     let read = RangeRequest {

@@ -8,8 +8,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::Member;
+use varve_console::probe::proves_quorum;
 use varve_diagnosis::failure::{Cause, Failure as Failed};
-use varve_diagnosis::probe::proves_quorum;
 use varve_diagnosis::{Finding, Metrics, name_of, own_urls};
 
 use crate::ctl::care::roster::{list_members, request};

@@ -1,11 +1,12 @@
-//! Asks members for their status. `doctor`, `top` and the console share this, so that they agree on who is down.
+//! Asks members for their status. `varvectl doctor` and `top` use this too, so that all three agree on who is down.
+use std::error::Error as StdError;
+use std::io;
 use std::time::Duration;
 
-use varve_client::{Client, Code, Error};
-use varve_proto::etcdserverpb::{Member, StatusRequest, StatusResponse};
-
-use crate::failure::{Cause, Failure, plain};
-use crate::own_urls;
+use varve_client::proto::etcdserverpb::{Member, StatusRequest, StatusResponse};
+use varve_client::{Client, Code, Error, tls};
+use varve_diagnosis::failure::{Cause, Failure, Refusal, plain};
+use varve_diagnosis::own_urls;
 
 /// Connects and logs in within `connect_timeout`, and then gets the status within `timeout`.
 pub async fn status(
@@ -25,11 +26,40 @@ pub async fn status(
 
 fn failure(client: &Client, error: Error) -> Failure {
     let dials = client.dial_errors().unwrap_or_default();
-    let causes = dials.iter().map(|error| Cause::of_transport(&**error));
+    let causes = dials.iter().map(|error| transport_cause(&**error));
     // An endpoint that is down must not hide that another one rejects a certificate.
     match causes.min_by_key(|cause| cause.is_down()) {
         Some(cause) => Failure::new(cause, error),
-        None => error.into(),
+        None => request_failure(&error),
+    }
+}
+
+/// Classifies an error that is not a dial's.
+pub fn request_failure(error: &Error) -> Failure {
+    let cause = match error.status() {
+        Some(status) if status.code == Code::DeadlineExceeded => Cause::TimedOut,
+        Some(status) => Cause::of_response(&status.message),
+        None => Cause::Unknown,
+    };
+    Failure::new(cause, error)
+}
+
+/// Classifies the error of a dial, or of an HTTP exchange.
+pub fn transport_cause(error: &(dyn StdError + 'static)) -> Cause {
+    use io::ErrorKind::{ConnectionRefused, HostUnreachable, NotFound, TimedOut};
+    match (
+        tls::Refusal::of(error),
+        error.downcast_ref().map(io::Error::kind),
+    ) {
+        (Some(refusal), _) => Cause::TlsRejected(match refusal {
+            tls::Refusal::Expired => Refusal::Expired,
+            tls::Refusal::OtherName => Refusal::OtherName,
+            tls::Refusal::ByPeer => Refusal::ByPeer,
+            _ => Refusal::Untrusted,
+        }),
+        (_, Some(ConnectionRefused | HostUnreachable | NotFound)) => Cause::Refused,
+        (_, Some(TimedOut)) => Cause::TimedOut,
+        _ => Cause::Unknown,
     }
 }
 
@@ -91,7 +121,7 @@ pub fn proves_quorum(error: Option<Error>) -> bool {
 
 /// Tries a linearizable read. If it succeeds, the members that seemed down may only be out of reach.
 ///
-/// Call it if [`Probed::is_quorum_loss_unproven`](crate::Probed::is_quorum_loss_unproven).
+/// Call it if [`Probed::is_quorum_loss_unproven`](varve_diagnosis::Probed::is_quorum_loss_unproven).
 pub async fn confirm_quorum_loss(
     client: &Client,
     statuses: Vec<(&Member, &mut Result<StatusResponse, Failure>)>,
@@ -110,5 +140,53 @@ pub async fn confirm_quorum_loss(
             );
             *failure = Failure::new(Cause::OutOfReach, text);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use varve_client::proto::etcdserverpb::ResponseHeader;
+
+    use super::*;
+
+    #[test]
+    fn another_server_at_one_url_does_not_hide_the_error_at_another() {
+        for [best, other] in [
+            [Cause::Refused, Cause::OtherMember],
+            [Cause::Refused, Cause::OtherCluster],
+            [Cause::LoginRejected, Cause::Refused],
+            [Cause::Unknown, Cause::TimedOut],
+        ] {
+            for causes in [[best, other], [other, best]] {
+                let member = Member {
+                    client_urls: vec!["0".to_owned(), "1".to_owned()],
+                    ..Member::default()
+                };
+                let fail = |url: String| {
+                    std::future::ready(Failure::new(causes[url.parse::<usize>().unwrap()], ""))
+                };
+                let query = query_member(&member, &[], false, fail, |it| Some(it));
+                let result = std::pin::pin!(query)
+                    .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()));
+                assert_eq!(result, std::task::Poll::Ready(Ok(Failure::new(best, ""))));
+            }
+        }
+    }
+
+    #[test]
+    fn another_servers_status_is_rejected() {
+        let member = Member {
+            id: 2,
+            ..Member::default()
+        };
+        let cause = |cluster_id, member_id| {
+            let mut status = StatusResponse::default();
+            let header = status.header.insert(ResponseHeader::default());
+            (header.cluster_id, header.member_id) = (cluster_id, member_id);
+            verify_identity(&member, 7, status).err().map(|it| it.cause)
+        };
+        assert_eq!(cause(7, 2), None);
+        assert_eq!(cause(7, 1), Some(Cause::OtherMember));
+        assert_eq!(cause(8, 2), Some(Cause::OtherCluster));
     }
 }
