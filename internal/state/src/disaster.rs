@@ -63,7 +63,7 @@ pub struct OwnEnd {
     pub cluster_id: Option<u64>,
     /// The term and the index.
     pub entry: (u64, u64),
-    /// The database's, which may be behind the WAL.
+    /// The database's, which may be behind the WAL, or 0 if no client has seen it.
     pub revision: i64,
 }
 
@@ -157,6 +157,13 @@ impl<'a> Survey<'a> {
     /// Where the member's own data ends, including any that `--follow` has moved aside.
     pub fn own_end(&self) -> OwnEnd {
         let own = || self.sources.iter().filter(|it| it.is_own);
+        if let Some(recovery) = own().find_map(|it| it.unserved) {
+            return OwnEnd {
+                cluster_id: recovery.source_cluster_id,
+                entry: recovery.source_end,
+                revision: 0,
+            };
+        }
         let ends = own().flat_map(Source::ends).map(|it| (it.term, it.index));
         let revisions = own().filter_map(|it| Some(it.database.as_ref()?.position.revision));
         OwnEnd {
@@ -296,6 +303,17 @@ impl Chosen<'_> {
         self.candidate.cluster_id(&self.survey.sources)
     }
 
+    /// The cluster that last served the data, and the term and the index at which the data ends there.
+    pub fn last_served(&self) -> (Option<u64>, (u64, u64)) {
+        let unserved = self
+            .base()
+            .unserved
+            .filter(|_| self.candidate.method == Method::Member);
+        unserved.map_or((self.cluster_id(), self.end()), |it| {
+            (it.source_cluster_id, it.source_end)
+        })
+    }
+
     /// Whether the data is proven to be from another log than the committed `position`.
     pub fn contradicts(&self, position: Position) -> bool {
         self.candidate.includes(position, &self.survey.sources) == Some(false)
@@ -325,6 +343,16 @@ impl Chosen<'_> {
         let (candidate, sources) = (self.candidate, &self.survey.sources[..]);
         let (committed, (_, end)) = (candidate.committed.index, candidate.end);
         let mut notes = Vec::new();
+        if let (cluster_id, served @ (term, index)) = self.last_served()
+            && served != candidate.end
+        {
+            let cluster = cluster_id.map_or("an unknown cluster".to_owned(), |id| {
+                format!("cluster {id:x}")
+            });
+            notes.push(format!(
+                "It is an earlier recovery that has never served. Compare it with other members as {cluster} at term {term}, index {index}."
+            ));
+        }
         if end > committed {
             notes.push(format!(
                 "The entries after index {committed} are not known to be committed. They are kept, because clients may have seen them."

@@ -103,7 +103,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
     }
 
     // A follower takes nothing from the archive, which the recovered cluster may be writing.
-    let archive = config.archive.as_ref().filter(|_| !args.follow);
+    let archive = config.archive.as_ref().filter(|_| args.follow.is_none());
     let request = Request {
         archive: archive.map(|archive| archive.url.clone()),
         keys: config.archive_keys()?,
@@ -119,7 +119,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
     let chosen = survey.choose();
     let source_members = chosen.as_ref().ok().and_then(Chosen::members).cloned();
     let peers = Peers::ask(
-        &config,
+        (args, &config),
         &survey,
         chosen.as_ref().ok(),
         source_members.as_ref(),
@@ -129,7 +129,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
         &survey,
         chosen.as_ref().ok(),
         request.is_deliberate(),
-        args.follow,
+        args.follow.is_some(),
     );
     let is_empty = survey.sources[0].is_empty();
     // Files without entries do not replace the ones that an earlier `--follow` has moved.
@@ -139,10 +139,6 @@ fn recover(args: &Args) -> Result<(), Failure> {
         .and_then(|it| it.moved_to);
     let plan = match (verdict, chosen) {
         (Verdict::Stop(reason), _) | (Verdict::Recover, Err(reason)) => Err(reason),
-        (Verdict::Start(peer), _) => {
-            print(&report.start_only(&format!("This member needs no change to join {peer}.")));
-            return service::start(args);
-        }
         // There is nothing to move, and so no plan to review. Even a WAL without entries would name another cluster.
         (Verdict::Follow(peer, target), _)
             if is_empty && !varve_raftnode::has_wal(&request.fs, &request.dir.wal)? =>
@@ -186,8 +182,13 @@ fn recover(args: &Args) -> Result<(), Failure> {
 
     let check_stopped = |old: Option<&Cluster>| {
         service::check_stopped(args)?;
-        Peers::ask(&config, &survey, None, old.or(source_members.as_ref()))?
-            .check_stopped(matches!(action, Action::Recover(..)))
+        Peers::ask(
+            (args, &config),
+            &survey,
+            None,
+            old.or(source_members.as_ref()),
+        )?
+        .check_stopped(matches!(action, Action::Recover(..)))
     };
     check_stopped(None)?;
     service::create_directories(args, &request.dir)?;

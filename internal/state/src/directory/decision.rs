@@ -295,10 +295,8 @@ impl Evidence {
                 Plan::Stop(Reason::NoData)
             };
         }
-        // A peer without a quorum may have missed this member's first start.
-        let is_credible =
-            |peer: Running| !self.flags.auto_rejoin || peer.is_current || !self.awaits_peer();
-        match self.find(|peer| peer.listing == Listing::Unstarted && is_credible(peer)) {
+        // A silent peer is not awaited, because the flags may list members that the recovery left out.
+        match self.find(|peer| peer.listing == Listing::Unstarted) {
             Some(peer) => Plan::Join(peer),
             None => self.wait_or(REJOIN_WAIT, Plan::Stop(Reason::Following)),
         }

@@ -126,11 +126,12 @@ impl Chosen<'_> {
             })?;
 
         let dir = DataDir::new(root, None);
+        let (source_cluster_id, source_end) = self.last_served();
         let provenance = Provenance {
             cluster_id: new.cluster_id,
             revision,
-            source_cluster_id: self.cluster_id(),
-            source_end: self.end(),
+            source_cluster_id,
+            source_end,
         };
         SideFile::PROVENANCE.write(fs, &dir, &provenance)?;
 

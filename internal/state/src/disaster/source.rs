@@ -17,14 +17,16 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions};
 use varve_wal::outline::{End, Outline};
 
-use super::{Request, is_url};
+use super::{Provenance, Request, is_url};
 use crate::database::{Database, EngineOptions};
 use crate::directory::advice::absolute;
 use crate::directory::digest::Digest;
 use crate::directory::locate::{Kind, Located, locate};
 use crate::directory::packed::unpack;
 use crate::directory::plan::check_pages;
-use crate::evidence::{Depth, Files, Fingerprint, Journal, LogScan, Overlap, StoredState};
+use crate::evidence::{
+    Depth, FIRST_TERM, Files, Fingerprint, Journal, LogScan, Overlap, StoredState,
+};
 use crate::layout::DataDir;
 use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;
@@ -55,6 +57,8 @@ pub struct Source {
     pub cluster_id: Option<u64>,
     /// A member that could start from its files, with the term and the index of its last entry.
     pub(super) member: Option<(Standby, (u64, u64))>,
+    /// Set if `varve recover` created that member, and it has never had a leader. Its data is then still its source's.
+    pub(super) unserved: Option<Provenance>,
     pub(super) database: Option<Intact>,
     pub(super) wal: Option<Wal>,
     pub(super) archive: Option<Archived>,
@@ -266,6 +270,9 @@ impl Source {
         }
         if has_wal && files.has_wal()? {
             self.read_wal(files, fingerprint)?;
+            if let (Some((_, (FIRST_TERM, _))), Some(id)) = (&self.member, self.cluster_id) {
+                self.unserved = Provenance::read(fs, dir, id);
+            }
         } else if has_wal && self.database.is_some() {
             self.findings
                 .push(format!("WAL: none in {}", absolute(&dir.wal).display()));

@@ -49,9 +49,10 @@ pub(in crate::commands) struct Args {
     /// Create a cluster of this member alone. Old members can still serve beside it
     #[arg(long)]
     pub(super) alone: bool,
-    /// Make this member join one that has been recovered, which must respond. An empty member needs no apply
-    #[arg(long, conflicts_with_all = ["only", "to_time", "to_revision", "timeline", "alone", "bump_revision", "sources"])]
-    pub(super) follow: bool,
+    /// Make this member join the recovered one, which must respond at this peer URL or at one in the settings. An empty member needs no apply
+    #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "",
+        conflicts_with_all = ["only", "to_time", "to_revision", "timeline", "alone", "bump_revision", "sources"])]
+    pub(super) follow: Option<String>,
     /// Continue at the sources' highest revision plus this [default: the Unix time in microseconds, if that is higher]
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i64).range(1..))]
     pub(super) bump_revision: Option<i64>,
@@ -135,7 +136,10 @@ impl Args {
             "varve" => "--service".to_owned(),
             _ => format!("--service={unit}"),
         }));
-        words.extend(self.follow.then(|| "--follow".to_owned()));
+        words.extend(self.follow.as_deref().map(|url| match url {
+            "" => "--follow".to_owned(),
+            _ => format!("--follow={url}"),
+        }));
         words.extend(self.start.then(|| "--start".to_owned()));
         words.extend(self.alone.then(|| "--alone".to_owned()));
         let values = [

@@ -3,10 +3,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use varve_raftnode::membership::Cluster;
-use varve_state::directory::evidence::FIRST_TERM;
 use varve_state::disaster::{Chosen, Provenance, Survey};
 
-use super::Failure;
+use super::{Args, Failure};
 use crate::config::Config;
 use crate::peers::cluster_api::Grpc;
 use crate::peers::routes::{Early, Origin};
@@ -79,8 +78,6 @@ pub(super) enum Verdict {
     Recover,
     /// This member is to join that peer's cluster, without any files that it has.
     Follow(String, Target),
-    /// This member already belongs to that peer's cluster.
-    Start(String),
     Stop(String),
 }
 
@@ -99,7 +96,7 @@ impl Peers {
     /// Asks the members in the settings, in the member's own files, and in `source`, the chosen data's membership, if that
     /// lists this member. Any other source may be from another cluster.
     pub(super) fn ask(
-        config: &Config,
+        (args, config): (&Args, &Config),
         survey: &Survey<'_>,
         chosen: Option<&Chosen<'_>>,
         source: Option<&Cluster>,
@@ -122,6 +119,11 @@ impl Peers {
             urls.retain(|url| seen.insert(url.clone()));
             members.extend((!urls.is_empty()).then_some((name, urls)));
         }
+        let named = args
+            .follow
+            .iter()
+            .filter(|url| !url.is_empty() && !seen.contains(*url));
+        members.extend(named.map(|url| (String::new(), vec![url.clone()])));
 
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(1)
@@ -262,7 +264,8 @@ impl Peers {
         if follows {
             return Verdict::Stop(
                 "no recovered member responds that this one can join yet. Start it and the others that its plan lists, check their \
-                 logs, and run this command again. Do not start this member before".to_owned(),
+                 logs, and run this command again. If it is not listed above, pass its peer URL as --follow=URL. Do not start this \
+                 member before".to_owned(),
             );
         }
         for (name, old) in self.old().filter(|_| !is_deliberate) {
@@ -289,15 +292,18 @@ impl Peers {
         cluster_id: u64,
         restored: Option<Restored>,
     ) -> Verdict {
-        if survey.sources[0].cluster_id == Some(cluster_id) {
-            return Verdict::Start(name.to_owned());
+        // A restore or a forced start can keep the ID, and emptying a member of the cluster would lose its entries.
+        if survey.sources[0].cluster_id == Some(cluster_id) && !survey.sources[0].is_empty() {
+            return Verdict::Stop(format!(
+                "this member already has the cluster ID of {name}. If it has joined that cluster, start it as usual. If a restore or \
+                 a forced start has left it out, move its files aside, and run this command again"
+            ));
         }
-        // No client has seen the revision of a recovery that never had a leader.
-        let own = Some(survey.own_end()).filter(|own| own.entry.0 != FIRST_TERM);
-        let revisions = own
-            .map(|own| own.revision)
-            .zip(restored.and_then(|it| it.revision));
-        if let Some((own, theirs)) = revisions.filter(|(own, theirs)| theirs < own) {
+        let own = survey.own_end().revision;
+        if let Some(theirs) = restored
+            .and_then(|it| it.revision)
+            .filter(|theirs| *theirs < own)
+        {
             return Verdict::Stop(format!(
                 "this member is at revision {own}, and {name} only at {theirs}, so joining it would repeat revisions. Each may have \
                  writes that the other lacks. Stop all members, run `varve recover` on the one whose data you want, which raises \

@@ -232,17 +232,20 @@ impl<'a> Report<'a> {
         );
         self.later_steps = vec![self.start()];
         if members.len() > 1 {
+            // The other members' settings may be from before this one was added.
+            let url = self
+                .config
+                .peer_urls()
+                .into_iter()
+                .next()
+                .unwrap_or_default();
+            let follow = format!("--follow={}", shell::word(url.as_bytes()));
             let recover = match self.args.service {
-                Some(_) => "`sudo varve recover --service --follow --start`",
-                None => "`varve recover --follow` with its own settings",
-            };
-            let wait = if self.config.auto_rejoin {
-                "all of them"
-            } else {
-                "a majority"
+                Some(_) => format!("`sudo varve recover --service {follow} --start`"),
+                None => format!("`varve recover {follow}` with its own settings"),
             };
             self.later_steps.push(format!(
-                "On each other member, run {recover} before anything starts it. Without that, old or empty members can form the old cluster again. The new one needs {wait} to start."
+                "On each other member, run {recover} before anything starts it. Without that, old or empty members can form the old cluster again. The new one needs a majority to start."
             ));
         }
         if drops_members {
