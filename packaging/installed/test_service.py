@@ -117,6 +117,27 @@ class Service(unittest.TestCase):
         host.install()
         host.fails("systemctl is-enabled varve", "disabled")
 
+    def test_a_repeated_or_interrupted_recovery_keeps_to_its_plan(self) -> None:
+        host = self.host
+        host.install()
+        host.append("/etc/systemd/system/client.service", "[Unit]", "Wants=varve.service")
+        host.append("/etc/systemd/system/client.service", "[Service]", "ExecStart=sleep infinity")
+        host.run("systemctl start client varve; varvectl put key a; varvectl snapshot save a.db; varvectl put key bad")
+        host.fails("varve recover --service", "until it is recovered: client.service")
+        host.stop_for_recovery()
+        apply = host.run("varve recover --service --start --use a.db").partition("Next command: ")[2].strip()
+
+        # This is what an apply leaves if it is killed while it copies.
+        host.run(f"mkdir -p {DATA}/tmp.recover/new; printf %s '{apply}' > {DATA}/tmp.recover/command")
+        host.fails("varve recover --service", f"To finish it, run: {apply}")
+        self.assertIn("systemctl enable varve", host.run(apply))
+        host.wait("systemctl is-active varve")
+        self.assertEqual(host.get("key"), "a")
+
+        host.stop_for_recovery()
+        self.assertIn("has not started the member", host.run(apply))
+        self.assertEqual(host.show("varve", "ActiveState"), "inactive")
+
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host
         host.install()

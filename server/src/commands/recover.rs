@@ -2,17 +2,20 @@
 use std::error::Error;
 use std::ffi::OsString;
 use std::io;
+use std::path::Path;
 use std::process::ExitCode;
 use std::time::SystemTime;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use varve_raftnode::membership::Cluster;
+use varve_state::directory::advice::absolute;
 use varve_state::directory::evidence::Journal;
-use varve_state::directory::layout::DataDir;
+use varve_state::directory::layout::{DataDir, unusable};
 use varve_state::directory::replay::Scratch;
+use varve_state::directory::shell;
 use varve_state::disaster::{Chosen, NewCluster, Record, Request, Revision, Survey, Swap};
 use varve_state::{Identity, StartError};
-use varve_vfs::{DynFs, owner};
+use varve_vfs::{DynFs, durable, owner, parent_dir};
 
 pub(super) use self::args::Args;
 use self::peers::{Peers, Target, Verdict};
@@ -27,6 +30,9 @@ mod report;
 mod service;
 
 type Failure = Box<dyn Error>;
+
+/// The file in `tmp.recover` with the command of the apply.
+const COMMAND: &str = "command";
 
 /// What an apply puts in the place of the member's files.
 enum Action<'a> {
@@ -99,8 +105,18 @@ fn recover(args: &Args) -> Result<(), Failure> {
             "Plan {} was applied earlier, with this result:\n{}",
             record.id, record.report
         ));
-        return service::start(args);
+        // The cluster may have been recovered again since, and this member would then bring back its old data.
+        if let Some(unit) = args.service.as_ref().filter(|_| args.start) {
+            print(&format!(
+                "This run has not started the member. Only if that plan belongs to the latest recovery, run: sudo systemctl start --no-block {}",
+                shell::word(unit.as_bytes())
+            ));
+        }
+        return Ok(());
     }
+    let begun = dir.recovery().join(COMMAND);
+    check_unfinished(args, &fs, &begun)?;
+    service::name_dependents(args)?;
 
     // A follower takes nothing from the archive, which the recovered cluster may be writing.
     let archive = config.archive.as_ref().filter(|_| args.follow.is_none());
@@ -194,6 +210,8 @@ fn recover(args: &Args) -> Result<(), Failure> {
     service::create_directories(args, &request.dir)?;
     let root = swap.begin()?;
     let prepare = || -> Result<Record, Failure> {
+        durable::write_file(&*request.fs, &begun, args.to_apply(&id).as_bytes(), 0o600)
+            .map_err(unusable(&begun))?;
         let (result, old_members) = match &action {
             Action::Recover(chosen, members) => {
                 build(args, &config, (&survey, chosen), members, &root)?
@@ -232,6 +250,25 @@ fn recover(args: &Args) -> Result<(), Failure> {
     })?;
     print(&record.report);
     service::start(args)
+}
+
+/// A member's log advises this command without the operator's arguments, and so with other data than an interrupted apply.
+fn check_unfinished(args: &Args, fs: &DynFs, path: &Path) -> Result<(), Failure> {
+    let command = match fs.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        read => String::from_utf8(read.map_err(unusable(path))?)?,
+    };
+    if command
+        .rsplit_once(' ')
+        .is_some_and(|(_, id)| args.to_apply(id) == command)
+    {
+        return Ok(());
+    }
+    Err(format!(
+        "an apply with other arguments is running or was interrupted. To give it up, delete {}. To finish it, run: {command}",
+        shell::path(&absolute(&parent_dir(path)))
+    )
+    .into())
 }
 
 /// Records the cluster that the empty member in `dir` must join. Its settings alone could create the old one again.
@@ -283,7 +320,7 @@ fn build(
     config: &Config,
     (survey, chosen): (&Survey<'_>, &Chosen<'_>),
     members: &InitialCluster,
-    root: &std::path::Path,
+    root: &Path,
 ) -> Result<(String, Option<Cluster>), Failure> {
     let now = SystemTime::UNIX_EPOCH
         .elapsed()

@@ -280,6 +280,29 @@ pub(super) fn check_stopped(args: &Args) -> Result<(), Failure> {
     }
 }
 
+/// A unit that wants the service starts it again whenever it restarts itself.
+pub(super) fn name_dependents(args: &Args) -> Result<(), Failure> {
+    let Some(unit) = args
+        .service
+        .as_ref()
+        .filter(|_| check_stopped(args).is_err())
+    else {
+        return Ok(());
+    };
+    let units = [property(unit, "WantedBy")?, property(unit, "RequiredBy")?].join(" ");
+    let services: Vec<_> = units
+        .split_whitespace()
+        .filter(|it| it.ends_with(".service"))
+        .collect();
+    if !services.is_empty() {
+        super::print(&format!(
+            "If {unit} starts again after you stop it, stop these until it is recovered: {}",
+            services.join(" ")
+        ));
+    }
+    Ok(())
+}
+
 /// With `--start`, starts the service. It does not wait, because the start job of a member waits for a quorum.
 pub(super) fn start(args: &Args) -> Result<(), Failure> {
     let Some(unit) = args.service.as_ref().filter(|_| args.start) else {
@@ -291,6 +314,13 @@ pub(super) fn start(args: &Args) -> Result<(), Failure> {
         "Starting {unit}. Its log is in: journalctl -u {}",
         shell::word(unit.as_bytes())
     ));
+    // An operator may have disabled it on purpose.
+    if property(unit, "UnitFileState")? == "disabled" {
+        super::print(&format!(
+            "Warning: {unit} will not start after a reboot, until you run: sudo systemctl enable {}",
+            shell::word(unit.as_bytes())
+        ));
+    }
     Ok(())
 }
 

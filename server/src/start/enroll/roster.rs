@@ -111,7 +111,7 @@ impl Roster {
                 }
                 Err(error) => match Setback::of_call(&url, &error) {
                     Setback::Wait(failure) | Setback::Disagreement(failure) => {
-                        failures.push(failure)
+                        failures.push(failure);
                     }
                     // Without --join, members that the cluster does not list would create a second one.
                     Setback::Stop(_) if config.auto_rejoin => {
