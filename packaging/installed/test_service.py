@@ -125,18 +125,20 @@ class Service(unittest.TestCase):
         host.run("systemctl start client varve; varvectl put key a; varvectl snapshot save a.db; varvectl put key bad")
         host.fails("varve recover --service", "until it is recovered: client.service")
         host.stop_for_recovery()
-        apply = host.run("varve recover --service --start --use a.db").partition("Next command: ")[2].strip()
+        apply = host.run("varve recover --service --use a.db").partition("Next command: ")[2].strip()
 
         # This is what an apply leaves if it is killed while it copies.
         host.run(f"mkdir -p {DATA}/tmp.recover/new; printf %s '{apply}' > {DATA}/tmp.recover/command")
         host.fails("varve recover --service", f"To finish it, run: {apply}")
-        self.assertIn("systemctl enable varve", host.run(apply))
+        self.assertIn("systemctl enable varve", host.run(f"{apply} --start"))
         host.wait("systemctl is-active varve")
         self.assertEqual(host.get("key"), "a")
 
         host.stop_for_recovery()
-        self.assertIn("has not started the member", host.run(apply))
+        self.assertIn("has not started the member", host.run(f"{apply} --start"))
         self.assertEqual(host.show("varve", "ActiveState"), "inactive")
+        host.run(f"mkdir {DATA}/tmp.recover; printf %s '{apply}0' > {DATA}/tmp.recover/command")
+        self.assertIn("systemctl start", host.run(f"{apply} && test -e {DATA}/tmp.recover/command"))
 
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host

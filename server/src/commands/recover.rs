@@ -15,7 +15,7 @@ use varve_state::directory::replay::Scratch;
 use varve_state::directory::shell;
 use varve_state::disaster::{Chosen, NewCluster, Record, Request, Revision, Survey, Swap};
 use varve_state::{Identity, StartError};
-use varve_vfs::{DynFs, durable, owner, parent_dir};
+use varve_vfs::{DynFs, durable, owner};
 
 pub(super) use self::args::Args;
 use self::peers::{Peers, Target, Verdict};
@@ -80,12 +80,14 @@ fn recover(args: &Args) -> Result<(), Failure> {
     }
     let mut swap = Swap::new(fs.clone(), dir.clone());
     swap.check()?;
+    let begun = dir.recovery().join(COMMAND);
+    let unfinished = read_command(&fs, &begun)?;
     if let Some(record) = swap.pending()? {
         if args.apply.as_ref() != Some(&record.id) {
             print(&format!(
                 "Plan {} was interrupted while it replaced the member's files, and has to be finished.\nNext command: {}",
                 record.id,
-                args.to_apply(&record.id)
+                unfinished.unwrap_or_else(|| args.to_apply(&record.id))
             ));
             return args
                 .apply
@@ -96,26 +98,30 @@ fn recover(args: &Args) -> Result<(), Failure> {
         print(&record.report);
         return service::start(args);
     }
+    // A member's log advises this command without the operator's arguments, and so with other data.
+    if let Some(command) = unfinished.as_ref().filter(|it| !args.has_same_choices(it)) {
+        return Err(format!(
+            "an apply with other arguments is running or was interrupted. To give it up, delete {}. To finish it, run: {command}",
+            shell::path(&absolute(&dir.recovery()))
+        )
+        .into());
+    }
     if let Some(record) = swap
         .latest()?
         .filter(|it| args.apply.as_ref() == Some(&it.id))
     {
-        swap.abandon()?;
+        if unfinished.is_none_or(|command| command.ends_with(&record.id)) {
+            swap.abandon()?;
+        }
         print(&format!(
             "Plan {} was applied earlier, with this result:\n{}",
             record.id, record.report
         ));
-        // The cluster may have been recovered again since, and this member would then bring back its old data.
-        if let Some(unit) = args.service.as_ref().filter(|_| args.start) {
-            print(&format!(
-                "This run has not started the member. Only if that plan belongs to the latest recovery, run: sudo systemctl start --no-block {}",
-                shell::word(unit.as_bytes())
-            ));
-        }
-        return Ok(());
+        print(
+            "This run has not started the member. If the cluster has been recovered again since, do not start it: it would bring back old data.",
+        );
+        return service::advise_start(args);
     }
-    let begun = dir.recovery().join(COMMAND);
-    check_unfinished(args, &fs, &begun)?;
     service::name_dependents(args)?;
 
     // A follower takes nothing from the archive, which the recovered cluster may be writing.
@@ -252,23 +258,12 @@ fn recover(args: &Args) -> Result<(), Failure> {
     service::start(args)
 }
 
-/// A member's log advises this command without the operator's arguments, and so with other data than an interrupted apply.
-fn check_unfinished(args: &Args, fs: &DynFs, path: &Path) -> Result<(), Failure> {
-    let command = match fs.read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
-        read => String::from_utf8(read.map_err(unusable(path))?)?,
-    };
-    if command
-        .rsplit_once(' ')
-        .is_some_and(|(_, id)| args.to_apply(id) == command)
-    {
-        return Ok(());
+/// The command of an apply that has not finished.
+fn read_command(fs: &DynFs, path: &Path) -> Result<Option<String>, Failure> {
+    match fs.read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        read => Ok(Some(String::from_utf8(read.map_err(unusable(path))?)?)),
     }
-    Err(format!(
-        "an apply with other arguments is running or was interrupted. To give it up, delete {}. To finish it, run: {command}",
-        shell::path(&absolute(&parent_dir(path)))
-    )
-    .into())
 }
 
 /// Records the cluster that the empty member in `dir` must join. Its settings alone could create the old one again.

@@ -159,6 +159,19 @@ impl Args {
         words
     }
 
+    /// Whether `command`, a result of [`Self::to_apply`], differs from this one at most in its plan and in `--start`.
+    pub(super) fn has_same_choices(&self, command: &str) -> bool {
+        let id = command.rsplit(' ').next().unwrap_or_default();
+        [false, true].into_iter().any(|start| {
+            Self {
+                start,
+                ..self.clone()
+            }
+            .to_apply(id)
+                == command
+        })
+    }
+
     /// The shell command that applies the plan `id`.
     pub(super) fn to_apply(&self, id: &str) -> String {
         let (program, flags) = match self.service {

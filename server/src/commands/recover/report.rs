@@ -273,7 +273,9 @@ impl<'a> Report<'a> {
         let sources: Vec<_> = sources
             .map(|it| (&it.name, &it.findings, it.ends().collect::<Vec<_>>()))
             .collect();
-        let digest = Sha256::digest(format!("{:?}", (sources, &plan, token, self.args.words())));
+        let mut words = self.args.words();
+        words.retain(|word| word != "--start");
+        let digest = Sha256::digest(format!("{:?}", (sources, &plan, token, words)));
         let id: Vec<_> = digest
             .iter()
             .take(6)
@@ -302,14 +304,10 @@ impl<'a> Report<'a> {
         paths.collect::<Vec<_>>().join(" and ")
     }
 
+    /// A report is stored, and `--start` can differ between runs, so each run says itself how to start a service.
     fn start(&self) -> String {
         match &self.args.service {
-            Some(_) if self.args.start => "The command starts this member.".to_owned(),
-            // The start job of a member waits for a quorum.
-            Some(unit) => format!(
-                "Start this member: sudo systemctl start --no-block {}",
-                shell::word(unit.as_bytes())
-            ),
+            Some(_) => "This member is then ready to start.".to_owned(),
             // Without it, empty members could create a cluster.
             None if self.config.join.is_some() => {
                 "Start this member with these settings, including --join.".to_owned()

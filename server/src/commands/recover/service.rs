@@ -289,11 +289,16 @@ pub(super) fn name_dependents(args: &Args) -> Result<(), Failure> {
     else {
         return Ok(());
     };
-    let units = [property(unit, "WantedBy")?, property(unit, "RequiredBy")?].join(" ");
-    let services: Vec<_> = units
-        .split_whitespace()
-        .filter(|it| it.ends_with(".service"))
-        .collect();
+    let mut services = Vec::new();
+    for relation in ["WantedBy", "RequiredBy", "UpheldBy"] {
+        for other in property(unit, relation)?.split_whitespace() {
+            // After a migration, `etcd.service` only stands in for this unit.
+            let restarts = relation == "UpheldBy" || other.ends_with(".service");
+            if restarts && property(other, "RefuseManualStop")? != "yes" {
+                services.push(other.to_owned());
+            }
+        }
+    }
     if !services.is_empty() {
         super::print(&format!(
             "If {unit} starts again after you stop it, stop these until it is recovered: {}",
@@ -306,18 +311,37 @@ pub(super) fn name_dependents(args: &Args) -> Result<(), Failure> {
 /// With `--start`, starts the service. It does not wait, because the start job of a member waits for a quorum.
 pub(super) fn start(args: &Args) -> Result<(), Failure> {
     let Some(unit) = args.service.as_ref().filter(|_| args.start) else {
-        return Ok(());
+        return advise_start(args);
     };
     output(Command::new("systemctl").args(["start", "--no-block", "--", unit]))
         .map_err(|error| format!("the member's files are ready, but {error}"))?;
+    let word = shell::word(unit.as_bytes());
     super::print(&format!(
-        "Starting {unit}. Its log is in: journalctl -u {}",
-        shell::word(unit.as_bytes())
+        "Starting {unit}. Its log is in: journalctl -u {word}"
     ));
-    // An operator may have disabled it on purpose.
-    if property(unit, "UnitFileState")? == "disabled" {
+    warn_if_disabled(unit)
+}
+
+/// Prints the command that starts the service.
+pub(super) fn advise_start(args: &Args) -> Result<(), Failure> {
+    let Some(unit) = &args.service else {
+        return Ok(());
+    };
+    let word = shell::word(unit.as_bytes());
+    super::print(&format!(
+        "To start this member, run: sudo systemctl start --no-block {word}"
+    ));
+    warn_if_disabled(unit)
+}
+
+/// An operator may have disabled it on purpose.
+fn warn_if_disabled(unit: &str) -> Result<(), Failure> {
+    if matches!(
+        &*property(unit, "UnitFileState")?,
+        "disabled" | "enabled-runtime"
+    ) {
         super::print(&format!(
-            "Warning: {unit} will not start after a reboot, until you run: sudo systemctl enable {}",
+            "Warning: {unit} is not enabled. To have it start after a reboot, run: sudo systemctl enable {}",
             shell::word(unit.as_bytes())
         ));
     }

@@ -124,7 +124,9 @@ fn the_survivor_of_a_second_bootstrap_keeps_its_data() {
     };
     let mut group = cluster(3, &["--backend=btree", "--election-timeout=5000"]);
     write_in_term(&group, 5);
-    group.seats.iter_mut().rev().for_each(|seat| seat.kill());
+    for seat in [2, 1, 0] {
+        group.seats[seat].kill();
+    }
     for seat in [0, 1] {
         wipe(&mut group, seat);
         group.start(seat, &[0, 1, 2], "new");
