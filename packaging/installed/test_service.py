@@ -135,10 +135,10 @@ class Service(unittest.TestCase):
         self.assertEqual(host.get("key"), "a")
 
         host.stop_for_recovery()
-        self.assertIn("has not started the member", host.run(f"{apply} --start"))
+        self.assertNotIn("systemctl start", host.run(f"{apply} --start"))
         self.assertEqual(host.show("varve", "ActiveState"), "inactive")
         host.run(f"mkdir {DATA}/tmp.recover; printf %s '{apply}0' > {DATA}/tmp.recover/command")
-        self.assertIn("systemctl start", host.run(f"{apply} && test -e {DATA}/tmp.recover/command"))
+        host.fails(apply, "a later apply has not finished")
 
     def test_recommended_settings_need_no_drop_in(self) -> None:
         host = self.host

@@ -110,17 +110,18 @@ fn recover(args: &Args) -> Result<(), Failure> {
         .latest()?
         .filter(|it| args.apply.as_ref() == Some(&it.id))
     {
-        if unfinished.is_none_or(|command| command.ends_with(&record.id)) {
-            swap.abandon()?;
+        if let Some(command) = unfinished.filter(|command| !command.ends_with(&record.id)) {
+            return Err(format!("plan {} was applied earlier, and a later apply has not finished. To finish that, run: {command}", record.id).into());
         }
+        swap.abandon()?;
+        // The files may have been deleted or the cluster recovered again since, so this proves nothing about a start.
         print(&format!(
-            "Plan {} was applied earlier, with this result:\n{}",
+            "Plan {} was applied earlier. At that time, its result was:\n{}\n\
+             This run has not started the member or examined its files, so those steps may be out of date. If anything has \
+             changed since, run the command without --apply for a new plan.",
             record.id, record.report
         ));
-        print(
-            "This run has not started the member. If the cluster has been recovered again since, do not start it: it would bring back old data.",
-        );
-        return service::advise_start(args);
+        return Ok(());
     }
     service::name_dependents(args)?;
 

@@ -323,7 +323,7 @@ pub(super) fn start(args: &Args) -> Result<(), Failure> {
 }
 
 /// Prints the command that starts the service.
-pub(super) fn advise_start(args: &Args) -> Result<(), Failure> {
+fn advise_start(args: &Args) -> Result<(), Failure> {
     let Some(unit) = &args.service else {
         return Ok(());
     };
