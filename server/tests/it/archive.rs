@@ -430,11 +430,7 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
     );
     // The printed command finds the last write, and repeats no revision.
     let fatal: serde_json::Value = serde_json::from_str(refused.lines().last().unwrap()).unwrap();
-    let (_, command) = fatal["error"]
-        .as_str()
-        .unwrap()
-        .split_once("Next command: ")
-        .unwrap();
+    let command = fatal["remedy-command"].as_str().unwrap();
     let (varve, rest) = (
         varve_testkit::program("varve"),
         std::env::var("PATH").unwrap(),
