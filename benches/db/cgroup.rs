@@ -3,6 +3,7 @@
 //! No process leaves the subtree in which the benchmark started, so all of that cgroup's limits still apply.
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result, ensure};
 
@@ -105,7 +106,10 @@ impl Drop for Delegation {
     }
 }
 
-/// A cgroup with a memory limit and no swap. Drop it after its processes have exited.
+/// The number of limits that this process has created.
+static LIMITS: AtomicU32 = AtomicU32::new(0);
+
+/// A cgroup with a memory limit and no swap. Drop it after its processes have exited, and after later limits.
 pub(crate) struct Limit {
     version: Version,
     child: Child,
@@ -124,7 +128,8 @@ impl Limit {
             Version::V1 => None,
             Version::V2 => Delegation::new(&own)?,
         };
-        let child = Child::new(&own, "limit")?;
+        let number = LIMITS.fetch_add(1, Ordering::Relaxed);
+        let child = Child::new(&own, &format!("limit-{number}"))?;
         let (limit, swap) = match version {
             Version::V1 => ("memory.limit_in_bytes", "memory.swappiness"),
             Version::V2 => ("memory.max", "memory.swap.max"),

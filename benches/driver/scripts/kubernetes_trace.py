@@ -14,6 +14,7 @@ import ssl
 import sys
 import threading
 import time
+import uuid
 import zlib
 from collections.abc import Iterator
 from pathlib import Path
@@ -24,6 +25,7 @@ NODE = "node-0000001"
 NOW = "2026-01-01T00:00:00Z"
 LEASES = "/apis/coordination.k8s.io/v1/namespaces/kube-node-lease/leases"
 PODS = "/api/v1/namespaces/default/pods"
+VOLUMES = ("config", "certificates", "features")
 RELEVANT = re.compile(r"/registry/(minions|pods\b|events|leases(?!/kube-system)|health)|compact_rev_key")
 HTTP2_PREFACE_BYTES = 24
 HTTP2_FRAME_HEADER_BYTES = 9
@@ -100,6 +102,67 @@ def node_status() -> dict[str, Any]:
     }
 
 
+def container(name: str, settings: int) -> dict[str, Any]:
+    """A container with probes, mounts and `settings` environment variables from literals, secrets and the pod."""
+    systems = ["postgres", "redis", "kafka", "billing", "search", "tracing", "metrics", "storage"]
+    options = ["url", "timeout", "token", "pool_size", "client_id"]
+    env: list[dict[str, Any]] = []
+    for option, system in itertools.islice(itertools.product(options, systems), settings):
+        source: dict[str, Any] = {
+            "url": {"value": f"https://{system}.team-{secrets.randbelow(100)}.svc.cluster.local:8443"},
+            "token": {"valueFrom": {"secretKeyRef": {"name": f"{system}-credentials", "key": "token"}}},
+            "client_id": {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
+        }.get(option, {"value": str(secrets.randbelow(1000))})
+        env.append({"name": f"{name}_{system}_{option}".upper(), **source})
+    probe = {"httpGet": {"path": f"/{name}/health", "port": 8080 + settings}, "periodSeconds": 5}
+    return {
+        "name": name,
+        "image": f"registry.example.com/team-1/{name}@sha256:{secrets.token_hex(32)}",
+        "args": [f"--config=/etc/{name}/config.yaml", "--log-format=json"],
+        "env": env,
+        "ports": [{"name": name, "containerPort": 8080 + settings}],
+        "resources": {"requests": {"cpu": "250m", "memory": "512Mi"}, "limits": {"memory": "1Gi"}},
+        "livenessProbe": probe,
+        "readinessProbe": probe,
+        "securityContext": {"runAsNonRoot": True, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}},
+        "volumeMounts": [{"name": volume, "mountPath": f"/etc/{name}/{volume}"} for volume in VOLUMES],
+    }
+
+
+def production_pod() -> tuple[dict[str, Any], dict[str, Any]]:
+    """A pod of a Deployment with two sidecars, and its status."""
+    containers = [container("app", 26), container("proxy", 12), container("logs", 6)]
+    owner = f"service-{secrets.token_hex(5)}"
+    labels = {f"app.kubernetes.io/{key}": f"service-{key}" for key in ("name", "instance", "component", "part-of")}
+    metadata = {
+        "name": "production",
+        "labels": {**labels, "pod-template-hash": owner[-10:]},
+        "annotations": {f"checksum/{volume}": secrets.token_hex(32) for volume in VOLUMES},
+        "ownerReferences": [{"apiVersion": "apps/v1", "kind": "ReplicaSet", "name": owner, "uid": str(uuid.uuid4())}],
+    }
+    volumes = [{"name": volume, "configMap": {"name": f"{owner}-{volume}"}} for volume in VOLUMES]
+    statuses = [
+        {
+            "name": each["name"],
+            "image": each["image"],
+            "imageID": each["image"],
+            "containerID": f"containerd://{secrets.token_hex(32)}",
+            "ready": True,
+            "state": {"running": {"startedAt": NOW}},
+            "volumeMounts": each["volumeMounts"],
+        }
+        for each in containers
+    ]
+    status = {
+        "phase": "Running",
+        "conditions": conditions("PodReadyToStartContainers", "Initialized", "Ready", "ContainersReady"),
+        "hostIP": "10.0.0.1",
+        "podIP": "10.64.3.17",
+        "containerStatuses": statuses,
+    }
+    return {"metadata": metadata, "spec": {"nodeName": NODE, "containers": containers, "volumes": volumes}}, status
+
+
 class Session:
     def __init__(self) -> None:
         self.log = Path(ETCD_LOG)
@@ -119,7 +182,8 @@ class Session:
             text = response.read().decode()
         if response.status >= 300:
             raise ValueError(f"{method} {path} failed: {text}")
-        return json.loads(text) if text.startswith("{") else text
+        # A watch returns one object per line.
+        return json.loads(text.splitlines()[0]) if text.startswith("{") else text
 
     def is_ready(self) -> bool:
         with contextlib.suppress(OSError, ValueError, http.client.HTTPException):
@@ -173,18 +237,22 @@ def exercise(api: Session, idle_seconds: float) -> None:
     api.step("renew lease", "PUT", f"{LEASES}/{NODE}", renewed)
     api.stored(f"/registry/leases/kube-node-lease/{NODE}")
 
-    container = {"name": "app", "image": "registry.example.com/team-1/service:v1.2.3"}
-    api.step("create pod", "POST", PODS, {"metadata": {"name": "pod"}, "spec": {"containers": [container]}})
+    app = {"name": "app", "image": "registry.example.com/team-1/service:v1.2.3"}
+    api.step("create pod", "POST", PODS, {"metadata": {"name": "pod"}, "spec": {"containers": [app]}})
     api.step("bind pod", "POST", f"{PODS}/pod/binding", {"metadata": {"name": "pod"}, "target": {"name": NODE}})
     status = {"phase": "Running", "conditions": conditions("Initialized", "Ready", "ContainersReady")}
     api.step("update pod status", "PATCH", f"{PODS}/pod/status", {"status": status})
     api.stored("/registry/pods/default/pod")
+    pod, status = production_pod()
+    api.call("POST", PODS, pod)
+    api.step("run a production pod", "PATCH", f"{PODS}/production/status", {"status": status})
+    api.stored("/registry/pods/default/production")
     for name in ("pod.1", "pod.2"):
         event = {
             "metadata": {"name": name},
             "involvedObject": {"kind": "Pod", "namespace": "default", "name": "pod", "uid": owner["uid"]},
             "reason": "Pulled",
-            "message": f"Container image {container['image']} already present on machine",
+            "message": f"Container image {app['image']} already present on machine",
             "source": {"component": "kubelet", "host": NODE},
             "firstTimestamp": NOW,
             "lastTimestamp": NOW,

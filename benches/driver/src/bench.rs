@@ -8,6 +8,7 @@ mod corruption;
 mod gateway;
 mod go_client;
 mod kubernetes;
+mod large;
 mod learners;
 mod lists;
 mod outages;
@@ -20,12 +21,16 @@ mod soak;
 mod start;
 mod v2;
 
+/// Keeps etcd's log small, and makes a member that falls behind need a snapshot.
+const SHORT_LOG: &str = "--snapshot-count=100 --snapshot-catchup-entries=100";
+
 type Benchmark = fn(&crate::args::Args) -> anyhow::Result<()>;
 
 pub(crate) const ALL: &[(&str, &str, Benchmark)] = &[
     ("go-client", go_client::HELP, go_client::run),
     ("compare", compare::HELP, compare::run),
     ("kubernetes", kubernetes::HELP, kubernetes::run),
+    ("large", large::HELP, large::run),
     ("calibrate", calibrate::HELP, calibrate::run),
     ("outages", outages::HELP, outages::run),
     ("slow-network", outages::NETWORK_HELP, outages::slow_network),

@@ -203,17 +203,21 @@ impl Cluster {
 
     /// Adds and starts a learner, which becomes the last member. Returns its ID.
     pub(crate) fn add_learner(&mut self) -> Result<Value> {
-        self.add_learner_with(None)
+        self.add_learner_as(Program::clone)
     }
 
-    pub(crate) fn add_learner_with(&mut self, flag: Option<String>) -> Result<Value> {
+    /// Like [`Self::add_learner`], with a function that completes the learner's command line.
+    pub(crate) fn add_learner_as(
+        &mut self,
+        complete: impl Fn(&Program) -> Program,
+    ) -> Result<Value> {
         let (leader, index) = (self.apis()[self.leader()?], self.members.len());
         self.extend(1)?;
         let learner = &mut self.members[index];
         let request = json!({"peerURLs": [learner.peer_url()], "isLearner": true});
         // This is rejected until the voters have been connected for five seconds.
         let mut added = retry(|| leader.call("cluster/member/add", request.clone()))?;
-        learner.program = learner.program.args(flag);
+        learner.program = complete(&learner.program);
         learner.add_flags("--initial-cluster-state=existing");
         // The learner fails to start if it fetches the member list from a member that has not applied the change.
         let applied = |api: Api| api.metric("etcd_server_proposals_applied_total");

@@ -65,26 +65,37 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// Mounts a disk of 8 GiB that is stored in memory, because the host's own writeback would stall the model.
     pub(crate) fn mount(device: &Program, path: String) -> Result<Self> {
-        // The host's own writeback would stall the model.
+        let image = format!("{path}.device/image");
+        Self::mount_image(device, path, &image, 8 << 30)
+    }
+
+    /// Mounts a disk that is stored in a file. It is slower than its model whenever the host's disk is.
+    pub(crate) fn mount_large(device: &Program, path: String, bytes: u64) -> Result<Self> {
+        let image = format!("{path}.image");
+        Self::mount_image(device, path, &image, bytes)
+    }
+
+    fn mount_image(device: &Program, path: String, image: &str, bytes: u64) -> Result<Self> {
         let home = format!("{path}.device");
         std::fs::create_dir(&home)?;
         Program::new("mount")
             .args(["-t", "tmpfs", "tmpfs", &home])
             .output()?;
-        let [image, model, fuse] = ["image", "model", "fuse"].map(|name| format!("{home}/{name}"));
+        let [model, fuse] = ["model", "fuse"].map(|name| format!("{home}/{name}"));
         std::fs::create_dir(&path)?;
         std::fs::create_dir(&fuse)?;
-        File::create(&image)?.set_len(8 << 30)?;
+        File::create(image)?.set_len(bytes)?;
         let format =
             Program::new("mkfs.ext4").with("-q -N 4096 -E lazy_itable_init=0,lazy_journal_init=0");
-        format.args([&image]).output()?;
+        format.args([image]).output()?;
         let file = File::create(&model)?;
         file.set_len(size_of::<Model>() as u64)?;
         let disk = Self {
             path,
             model: file,
-            _device: device.args([&image, &model, &fuse]).piped()?,
+            _device: device.args([image, &model, &fuse]).piped()?,
         };
         let (losetup, backing) = (Program::new("losetup"), format!("{fuse}/disk"));
         retry(|| Ok(std::fs::metadata(&backing)?))?;

@@ -7,6 +7,7 @@ use anyhow::{Context as _, Result, ensure};
 use serde_json::Value;
 
 use crate::args::{Args, words};
+use crate::cgroup::Limit;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
@@ -54,6 +55,13 @@ impl Program {
     pub(crate) fn pinned(&self, core: usize) -> Self {
         let core = core.min(cores() - 1);
         self.under(&Self::new("taskset").with(format!("-c {core}")))
+    }
+
+    /// Runs the program in `limit`, of which it may use `mib`. Go does not read that from the cgroup.
+    pub(crate) fn limited(&self, limit: &Limit, mib: u64) -> Self {
+        let join = r#"echo $$ > "$0/cgroup.procs" && exec "$@""#;
+        let wrapper = Self::new("env").with(format!("GOMEMLIMIT={}MiB", mib * 2 / 3));
+        self.under(&wrapper.args(["sh", "-c", join, &limit.dir().to_string_lossy()]))
     }
 
     /// The process is killed when the thread that started it exits, even if the driver is killed.

@@ -282,6 +282,10 @@ pub(crate) struct KubernetesArgs {
     /// Number of pods to create before the trial.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) pods: usize,
+    /// Times that each of --pods is written before the trial. All but the last write are history, until the trial
+    /// compacts it.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_least_one)]
+    pub(crate) pod_versions: usize,
     /// Pods replaced per second. Each replacement is 8 pod writes and 5 events.
     #[arg(long, value_name = "N", default_value_t = 0)]
     pub(crate) pods_per_second: usize,

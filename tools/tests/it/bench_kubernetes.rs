@@ -76,6 +76,20 @@ fn assert_correct(trial: &Value) {
 }
 
 #[test]
+fn pod_versions_are_history_that_the_caches_agree_with() {
+    let store = Store::start();
+    let report = store.report(
+        "--nodes 1 --duration 1s --pods 250 --pod-versions 3 --cache-check-interval 1s --keep-keys",
+    );
+    assert_correct(&report);
+    assert_eq!(report["cache_checks"], 9, "{report}");
+    let pods = Box::pin(store.client.range(range_prefix("/varve-bench/pods/")));
+    let pods = store.runtime.block_on(pods).unwrap().kvs;
+    let versions: Vec<_> = pods.iter().map(|pod| pod.version).collect();
+    assert_eq!(versions, [3; 250]);
+}
+
+#[test]
 fn the_mix_runs_and_a_second_run_replaces_its_keys() {
     let store = Store::start();
     let first = store.report(

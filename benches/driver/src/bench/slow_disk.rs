@@ -28,8 +28,6 @@ writes and of the watch lag in milliseconds, and the number of failed requests. 
 
 const MEMBERS: usize = 3;
 const SETTLE: Duration = Duration::from_secs(3);
-/// Keeps etcd's log small, and makes a member that falls behind need a snapshot.
-const SHORT_LOG: &str = "--snapshot-count=100 --snapshot-catchup-entries=100";
 
 #[derive(Clone, Copy, PartialEq)]
 enum Case {
@@ -71,12 +69,10 @@ fn trial(
         let mib: u32 = args.get("--memory-mib")?;
         pods = 2 * mib * 256;
         let group = limit.insert(Limit::new((u64::from(mib) << 20) * MEMBERS as u64)?);
-        let join = r#"echo $$ > "$0/cgroup.procs" && exec "$@""#;
-        let wrapper = Program::new("env").with(format!("GOMEMLIMIT={}MiB", mib * 2 / 3));
-        server = server.under(&wrapper.args(["sh", "-c", join, &group.dir().to_string_lossy()]));
+        server = server.limited(group, mib.into());
     }
     if matches!(case, Case::Snapshot | Case::LowMemory) {
-        server = server.with(SHORT_LOG);
+        server = server.with(super::SHORT_LOG);
     }
     let dir = WorkDir::new(args)?;
     let disks = (0..MEMBERS + usize::from(case == Case::Snapshot))
@@ -118,7 +114,7 @@ fn trial(
         kill_process(generator, Signal::CONT)?;
     } else if case == Case::Snapshot {
         sleep(SETTLE / 2 + Duration::from_secs(quarter));
-        cluster.add_learner_with(disks.last().map(data_dir))?;
+        cluster.add_learner_as(|learner| learner.args(disks.last().map(data_dir)))?;
     }
     let report = load.json()?;
     ensure!(

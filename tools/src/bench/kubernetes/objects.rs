@@ -18,6 +18,8 @@ const HEADER_BYTES: usize = MAGIC.len() + 8;
 /// After the header, a value consists of lines. Each starts with hex digits that are specific to the object, like
 /// UIDs and image digests, and ends in text that all objects of the resource share.
 const LINE_BYTES: usize = 160;
+/// Pods grow by repetitive text, such as environment variables and managed fields, so later lines have no hex digits.
+const POD_HEX_LINES: usize = 25;
 const HEX_POOL_BYTES: usize = 4 << 20;
 const WORDS: &str = "metadata name namespace uid labels annotations ownerReferences managedFields \
     apiVersion kind spec status conditions lastTransitionTime lastHeartbeatTime reason message type \
@@ -56,6 +58,13 @@ impl Resource {
         match self {
             Self::Lease | Self::Event | Self::Pod => 32,
             Self::Node => 48,
+        }
+    }
+
+    const fn hex_lines(self) -> usize {
+        match self {
+            Self::Lease | Self::Event | Self::Node => usize::MAX,
+            Self::Pod => POD_HEX_LINES,
         }
     }
 }
@@ -127,7 +136,7 @@ impl Objects {
         let seed = number * Resource::ALL.len() + resource.index();
         let starts = HEX_POOL_BYTES - LINE_BYTES;
         let mut offset = Random::new(Some(seed as u64)).index(starts);
-        for line in body.chunks_mut(LINE_BYTES) {
+        for line in body.chunks_mut(LINE_BYTES).take(resource.hex_lines()) {
             let length = line.len().min(resource.hex_bytes_per_line());
             line[..length].copy_from_slice(&self.hex_pool[offset..offset + length]);
             offset = (offset + length) % starts;

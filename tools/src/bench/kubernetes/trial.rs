@@ -196,6 +196,10 @@ pub(super) async fn run(
     for (count, table) in counts.zip(&mut loaded) {
         prepare::load(admin, &setup.objects, count, table, &mut random).await?;
     }
+    for _ in 1..args.pod_versions {
+        let (pods, table) = (Resource::Pod, &mut loaded[Resource::Pod.index()]);
+        prepare::load(admin, &setup.objects, (pods, args.pods), table, &mut random).await?;
+    }
     let load_time = loading.elapsed();
     let latest = Box::pin(admin.get(setup.objects.compaction_key())).await;
     let revision = revision_of(

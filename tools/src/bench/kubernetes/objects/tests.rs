@@ -4,7 +4,11 @@ use super::*;
 use crate::bench::args::{Cli, Command};
 
 pub(crate) fn objects() -> Objects {
-    let cli = Cli::parse_from(["varve-bench", "kubernetes", "--nodes", "1"]);
+    objects_with(&[])
+}
+
+fn objects_with(flags: &[&str]) -> Objects {
+    let cli = Cli::parse_from([&["varve-bench", "kubernetes", "--nodes", "1"], flags].concat());
     let Command::Kubernetes(args) = cli.command else {
         panic!("parsed another command");
     };
@@ -44,9 +48,13 @@ fn real_keys_are_not_mistaken_for_generated_ones() {
 
 #[test]
 fn values_compress_like_real_objects() {
-    let objects = objects();
-    // `benches/run calibrate` measures 74% for a lease and 36% for a node.
-    for (resource, percent) in [(Resource::Lease, 50..90), (Resource::Node, 25..50)] {
+    let objects = objects_with(&["--pod-size=15000"]);
+    // `benches/run calibrate` measures 74% for a lease, 36% for a node and 22% for a pod of this size.
+    for (resource, percent) in [
+        (Resource::Lease, 50..90),
+        (Resource::Node, 25..50),
+        (Resource::Pod, 21..27),
+    ] {
         let value = objects.value(resource, 1, Duration::from_secs(1));
         let compressed = zstd::bulk::compress(&value, 3).unwrap();
         let actual = compressed.len() * 100 / value.len();
