@@ -305,8 +305,14 @@ impl<'a> Sorter<'a> {
             if let Some((_, size)) = self.created.last_mut() {
                 *size += bytes.len() as u64;
             }
-            Ok(())
-        })
+            Ok::<_, Error>(())
+        })?;
+        // Commits would wait behind one sync of the whole file. Without a rate limit, throughput counts more.
+        if from_bytes > 0 && store.options.rewrite_bytes_per_second.is_some() {
+            let synced = handle.sync_data();
+            synced.map_err(|e| Error::io("sync", file_path(&store.dir, number, false), e))?;
+        }
+        Ok(())
     }
 
     fn end_file(&mut self) -> Result<()> {

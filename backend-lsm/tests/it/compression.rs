@@ -152,3 +152,28 @@ fn an_export_has_its_length_before_it_reads_any_row() {
         .find_map(Result::err);
     assert!(error.unwrap().is_corruption());
 }
+
+#[test]
+fn a_rate_limited_rewrite_syncs_as_it_writes() {
+    let syncs = |rewrite_bytes_per_second| {
+        let (disk, mut numbers) = (SimFs::new(), Numbers(1));
+        let options = LsmOptions {
+            background: false,
+            rewrite_bytes_per_second,
+            ..LsmOptions::default()
+        };
+        let db = open(&disk.shared(), "/db".as_ref(), options);
+        let mut batch = Batch::new();
+        for n in 0..2000 {
+            let half_random = (0..5000).map(|_| numbers.below(16).to_le_bytes()[0]);
+            batch.put(KEY, revision(n), half_random.collect());
+        }
+        db.commit(&batch).unwrap();
+        let before = disk.counts().file_syncs;
+        let mib = db.compress().unwrap() >> 20;
+        assert!((4..9).contains(&mib), "{mib}");
+        (disk.counts().file_syncs - before, mib)
+    };
+    let ((limited, mib), (unlimited, _)) = (syncs(Some(64 << 20)), syncs(None));
+    assert!(limited - unlimited >= mib - 1, "{limited} {unlimited}");
+}

@@ -12,6 +12,8 @@ use crate::format::name::{Name, hex_suffix};
 
 /// The prefix of a file that is still being written.
 pub(crate) const TEMPORARY_PREFIX: &str = "tmp.";
+/// The bytes between two syncs. A WAL on the same disk waits for each sync, so one must not cover a whole base.
+const SYNC_BYTES: u64 = 2 << 20;
 
 /// A [`Store`] in an existing directory. The root is never created, because it may be on an unmounted disk.
 #[derive(Debug)]
@@ -154,8 +156,13 @@ struct Appender<'a> {
 
 impl Write for Appender<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let room = SYNC_BYTES - self.offset % SYNC_BYTES;
+        let bytes = &bytes[..bytes.len().min(usize::try_from(room).unwrap_or(usize::MAX))];
         self.file.write_all_at(bytes, self.offset)?;
         self.offset += bytes.len() as u64;
+        if bytes.len() as u64 == room {
+            self.file.sync_data()?;
+        }
         Ok(bytes.len())
     }
 
@@ -169,7 +176,7 @@ mod tests {
     use std::path::Path;
     use std::sync::Arc;
 
-    use varve_vfs::{Fs, FsHooks, Hooked, RealFs};
+    use varve_vfs::{Fs, FsHooks, Hooked, RealFs, SimFs};
 
     use super::*;
 
@@ -187,6 +194,22 @@ mod tests {
             fs.remove_dir_all(&self.0)?;
             fs.create_child_dir(path, mode)
         }
+    }
+
+    #[test]
+    fn a_large_object_is_synced_as_it_is_written() {
+        let disk = SimFs::new();
+        disk.create_dir_all("/archive".as_ref(), 0o700).unwrap();
+        let store = Directory::new(disk.shared(), "/archive");
+        let bytes: Vec<u8> = (0..=250).cycle().take(9 << 20).collect();
+        let mut content = |output: &mut dyn Write| {
+            let before = disk.counts().file_syncs;
+            output.write_all(&bytes)?;
+            assert_eq!(disk.counts().file_syncs - before, 4);
+            Ok(())
+        };
+        store.write("base", 0, &mut content).unwrap();
+        assert!(store.read("base", 0..u64::MAX).unwrap() == bytes);
     }
 
     #[test]

@@ -12,6 +12,8 @@ use crate::ctl::output::tell;
 
 /// Bytes of the hash behind the database.
 const HASH_BYTES: usize = 32;
+/// The bytes between two syncs. A backup often shares its disk with a member, whose WAL would wait for one large sync.
+const SYNC_BYTES: usize = 8 << 20;
 
 /// Collects a snapshot beside its place, and puts it there once it is whole. What is left of an attempt that failed is
 /// removed.
@@ -21,6 +23,7 @@ pub(super) struct SnapshotFile {
     part: PathBuf,
     /// `None` once it is in its place.
     file: Option<File>,
+    unsynced_bytes: usize,
     checksum: Checksum,
 }
 
@@ -58,6 +61,7 @@ impl SnapshotFile {
             path: path.to_owned(),
             part,
             file: Some(file),
+            unsynced_bytes: 0,
             checksum: Checksum::default(),
         })
     }
@@ -65,6 +69,11 @@ impl SnapshotFile {
     pub(super) fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         if let Some(file) = &mut self.file {
             file.write_all(bytes)?;
+            self.unsynced_bytes += bytes.len();
+            if self.unsynced_bytes >= SYNC_BYTES {
+                file.sync_data()?;
+                self.unsynced_bytes = 0;
+            }
         }
         self.checksum.add(bytes);
         Ok(())
