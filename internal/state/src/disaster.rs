@@ -19,14 +19,14 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 pub use self::build::{Built, NewCluster, Revision};
-use self::candidate::{Candidate, Method};
+use self::candidate::{Candidate, Method, Served};
 use self::choice::{Facts, Relation, Stop};
 pub use self::provenance::Provenance;
 pub use self::source::Source;
 pub use self::swap::{Record, Swap};
 use crate::directory::advice::absolute;
 use crate::directory::shell;
-use crate::evidence::Journal;
+use crate::evidence::{FIRST_TERM, Journal};
 use crate::layout::DataDir;
 use crate::replay::Scratch;
 
@@ -63,7 +63,7 @@ pub struct OwnEnd {
     pub cluster_id: Option<u64>,
     /// The term and the index.
     pub entry: (u64, u64),
-    /// The database's, which may be behind the WAL, or 0 if no client has seen it.
+    /// The last one that clients can have seen in the database, which may be behind the WAL.
     pub revision: i64,
 }
 
@@ -113,6 +113,17 @@ fn moved_files(request: &Request) -> impl Iterator<Item = String> {
         .map(|path| path.display().to_string())
 }
 
+/// Whether any source has an entry from a leader of the cluster that the recovery in `source` created.
+fn has_served(source: &Source, sources: &[Source]) -> bool {
+    source.unserved.as_ref().is_some_and(|recovery| {
+        let is_of_cluster = |it: &&Source| it.is_of(recovery.provenance.cluster_id) == Some(true);
+        let related = sources.iter().filter(is_of_cluster).chain([source]);
+        related
+            .flat_map(Source::ends)
+            .any(|it| it.term > FIRST_TERM)
+    })
+}
+
 impl<'a> Survey<'a> {
     /// Reads every source completely, except for an archive's base snapshot.
     pub fn read(request: &'a Request) -> Self {
@@ -137,6 +148,11 @@ impl<'a> Survey<'a> {
                     .any(|name| is_same(&source.name, name) || at == 0 && is_own_wal(name))
             };
         }
+        for at in 0..sources.len() {
+            if has_served(&sources[at], &sources) {
+                sources[at].unserved = None;
+            }
+        }
         let candidates = candidate::form(request, &mut sources);
         Self {
             request,
@@ -149,19 +165,23 @@ impl<'a> Survey<'a> {
         self.request.is_deliberate()
     }
 
-    /// The membership in the member's own files.
+    /// The membership of the last cluster in which this member has served.
     pub fn own_members(&self) -> Option<&Cluster> {
-        self.sources[0].members()
+        let mut own = self.sources.iter().filter(|it| it.is_own);
+        own.find_map(|it| match &it.unserved {
+            Some(recovery) => recovery.replaced_members.as_ref(),
+            None => it.members(),
+        })
     }
 
     /// Where the member's own data ends, including any that `--follow` has moved aside.
     pub fn own_end(&self) -> OwnEnd {
         let own = || self.sources.iter().filter(|it| it.is_own);
-        if let Some(recovery) = own().find_map(|it| it.unserved) {
+        if let Some(recovery) = own().find_map(|it| it.unserved.as_ref()) {
             return OwnEnd {
-                cluster_id: recovery.source_cluster_id,
-                entry: recovery.source_end,
-                revision: 0,
+                cluster_id: recovery.provenance.source_cluster_id,
+                entry: recovery.provenance.source_end,
+                revision: recovery.served_revision,
             };
         }
         let ends = own().flat_map(Source::ends).map(|it| (it.term, it.index));
@@ -197,7 +217,9 @@ impl<'a> Survey<'a> {
             .find(lacks_wal)
             .filter(|_| !request.is_deliberate())
         {
-            let used = sources.iter().filter(|source| !source.is_empty());
+            let is_stray = |at| self.stray_wals().any(|it| it.base == at);
+            let used = (sources.iter().enumerate())
+                .filter_map(|(at, it)| (!it.is_empty() && !is_stray(at)).then_some(it));
             return Err(format!(
                 "{} has a database, but no WAL, which would have the latest writes. If a volume is not mounted, mount it. If the WAL is \
                  elsewhere, add its directory as an argument. To go without it, pass {}",
@@ -206,9 +228,17 @@ impl<'a> Survey<'a> {
             ));
         }
         let facts = self.candidates.iter().map(|candidate| Facts {
-            end: candidate.end,
+            end: match candidate.served(sources) {
+                // A recovery of an abandoned history may be deliberate, so it only ranks last.
+                served
+                    if candidate.is_unserved(sources) && self.is_superseded(served.cluster_id) =>
+                {
+                    (0, 0)
+                }
+                served => served.end,
+            },
             is_usable: candidate.method != Method::Unusable,
-            is_superseded: self.is_superseded(candidate),
+            is_superseded: self.is_superseded(candidate.log_cluster_id(sources)),
             is_doubtful: candidate.doubt.is_some(),
         });
         let facts: Vec<_> = facts.collect();
@@ -222,10 +252,22 @@ impl<'a> Survey<'a> {
             shell::flags(names.map(|name| ("use", Some(shell::word(name)))))
         };
         match choice::choose(&facts, relation, request.is_deliberate()) {
-            Ok(at) => Ok(Chosen {
-                survey: self,
-                candidate: &self.candidates[at],
-            }),
+            Ok(at) => {
+                let candidate = &self.candidates[at];
+                let mut named = self.stray_wals().filter(|_| !request.only.is_empty());
+                match named.find(|it| it.log_end > candidate.log_end) {
+                    Some(wal) => Err(format!(
+                        "nothing proves that {} continues {}. To go without that WAL, pass {}",
+                        wal.describe(sources),
+                        name(at),
+                        option(at)
+                    )),
+                    None => Ok(Chosen {
+                        survey: self,
+                        candidate,
+                    }),
+                }
+            }
             Err(Stop::NoData) => Err(
                 "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member that has data, \
                  or add a snapshot, a copy of a data directory or an archive URL as an argument. `varveutl salvage` creates a snapshot \
@@ -267,10 +309,17 @@ impl<'a> Survey<'a> {
         }
     }
 
-    /// Whether an archive shows that a restore has replaced the candidate's cluster.
-    fn is_superseded(&self, candidate: &Candidate) -> bool {
+    /// The WAL directories that continue no database.
+    fn stray_wals(&self) -> impl Iterator<Item = &Candidate> {
+        let is_stray =
+            |it: &&Candidate| it.method == Method::Unusable && self.sources[it.base].is_wal_dir;
+        self.candidates.iter().filter(is_stray)
+    }
+
+    /// Whether an archive shows that a restore has replaced the cluster.
+    fn is_superseded(&self, cluster_id: Option<u64>) -> bool {
         let archives = || self.sources.iter().filter_map(|it| it.histories.as_ref());
-        candidate.cluster_id(&self.sources).is_some_and(|id| {
+        cluster_id.is_some_and(|id| {
             archives().any(|it| it.superseded.contains(&id))
                 && !archives().any(|it| it.current.contains(&id))
         })
@@ -289,9 +338,21 @@ impl Chosen<'_> {
         self.candidate.describe(&self.survey.sources)
     }
 
-    /// The term and the index of the last entry.
-    pub fn end(&self) -> (u64, u64) {
-        self.candidate.end
+    fn served(&self) -> Served {
+        self.candidate.served(&self.survey.sources)
+    }
+
+    /// The term and the index at which the data ends in the log of a cluster, or `None` if it is from another one.
+    /// A snapshot may be from before a recovery, which resets both, so it covers nothing of any log.
+    pub fn end_in(&self, cluster_id: Option<u64>) -> Option<(u64, u64)> {
+        let (served, candidate) = (self.served(), self.candidate);
+        if cluster_id.is_some() && cluster_id == candidate.log_cluster_id(&self.survey.sources) {
+            return Some(candidate.log_end);
+        }
+        match served.cluster_id {
+            Some(own) => cluster_id.is_none_or(|id| id == own).then_some(served.end),
+            None => Some((0, 0)),
+        }
     }
 
     /// The last entry that is known to be committed.
@@ -299,24 +360,15 @@ impl Chosen<'_> {
         self.candidate.committed
     }
 
+    /// The last cluster that served the data.
     pub fn cluster_id(&self) -> Option<u64> {
-        self.candidate.cluster_id(&self.survey.sources)
-    }
-
-    /// The cluster that last served the data, and the term and the index at which the data ends there.
-    pub fn last_served(&self) -> (Option<u64>, (u64, u64)) {
-        let unserved = self
-            .base()
-            .unserved
-            .filter(|_| self.candidate.method == Method::Member);
-        unserved.map_or((self.cluster_id(), self.end()), |it| {
-            (it.source_cluster_id, it.source_end)
-        })
+        self.served().cluster_id
     }
 
     /// Whether the data is proven to be from another log than the committed `position`.
     pub fn contradicts(&self, position: Position) -> bool {
-        self.candidate.includes(position, &self.survey.sources) == Some(false)
+        let (candidate, sources) = (self.candidate, &self.survey.sources);
+        !candidate.is_unserved(sources) && candidate.includes(position, sources) == Some(false)
     }
 
     /// The old cluster's members, unless only an archive has them.
@@ -341,18 +393,8 @@ impl Chosen<'_> {
     /// What the operator gives up or should know, apart from the writes that no source has.
     pub fn notes(&self) -> Vec<String> {
         let (candidate, sources) = (self.candidate, &self.survey.sources[..]);
-        let (committed, (_, end)) = (candidate.committed.index, candidate.end);
+        let (committed, (_, end)) = (candidate.committed.index, candidate.log_end);
         let mut notes = Vec::new();
-        if let (cluster_id, served @ (term, index)) = self.last_served()
-            && served != candidate.end
-        {
-            let cluster = cluster_id.map_or("an unknown cluster".to_owned(), |id| {
-                format!("cluster {id:x}")
-            });
-            notes.push(format!(
-                "It is an earlier recovery that has never served. Compare it with other members as {cluster} at term {term}, index {index}."
-            ));
-        }
         if end > committed {
             notes.push(format!(
                 "The entries after index {committed} are not known to be committed. They are kept, because clients may have seen them."

@@ -94,22 +94,28 @@ pub struct DataDir {
     pub root: PathBuf,
     pub wal: PathBuf,
     pub snap: PathBuf,
+    member: PathBuf,
 }
 
 impl DataDir {
     /// The paths below `root`; the WAL may be elsewhere.
     pub fn new(root: &Path, wal_dir: Option<&Path>) -> Self {
-        let member = root.join(MEMBER);
+        Self::with_member(root, root.join(MEMBER), wal_dir)
+    }
+
+    /// Like [`new`](Self::new), for a `member` directory that may have been renamed or moved.
+    pub(crate) fn with_member(root: &Path, member: PathBuf, wal_dir: Option<&Path>) -> Self {
         Self {
             root: root.to_owned(),
             wal: wal_dir.map_or_else(|| member.join(WAL), Path::to_owned),
             snap: member.join(SNAP),
+            member,
         }
     }
 
     /// The directory that holds all of the member's state.
     pub fn member(&self) -> PathBuf {
-        self.root.join(MEMBER)
+        self.member.clone()
     }
 
     /// See [`STAGED`].

@@ -12,6 +12,7 @@ use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 
 use super::candidate::Method;
+use super::provenance::Recovery;
 use super::{Chosen, Provenance};
 use crate::database::{Database, EngineOptions};
 use crate::directory::advice::REVISION_BUMP;
@@ -107,7 +108,7 @@ impl Chosen<'_> {
                     members,
                     warnings,
                 } = self.fill(member_dir, path, progress)?;
-                let (_, planned) = self.end();
+                let (_, planned) = self.candidate.log_end;
                 if planned > 0 && position.index != planned || position.revision >= revision {
                     return Err(Failure::from(format!(
                         "the data has changed since the plan: it ends at index {} and revision {}",
@@ -126,14 +127,20 @@ impl Chosen<'_> {
             })?;
 
         let dir = DataDir::new(root, None);
-        let (source_cluster_id, source_end) = self.last_served();
-        let provenance = Provenance {
-            cluster_id: new.cluster_id,
-            revision,
-            source_cluster_id,
-            source_end,
+        let unserved = self.base().unserved.as_ref();
+        let source_revision = unserved.map_or(old_revision, |it| it.served_revision);
+        let recovery = Recovery {
+            provenance: Provenance {
+                cluster_id: new.cluster_id,
+                revision,
+                source_cluster_id: self.cluster_id(),
+                source_end: self.served().end,
+            },
+            source_members: self.members().or(old_members.as_ref()).cloned(),
+            replaced_members: self.survey.own_members().cloned(),
+            served_revision: source_revision.max(self.survey.own_end().revision),
         };
-        SideFile::PROVENANCE.write(fs, &dir, &provenance)?;
+        SideFile::PROVENANCE.write(fs, &dir, &recovery)?;
 
         let find = || Database::find(fs, &dir.snap, None, EngineOptions::default());
         if find()?.kind != new.engine {
@@ -194,7 +201,7 @@ impl Chosen<'_> {
                 log: wal.log()?,
                 database: None,
                 scratch: &request.scratch,
-                target: Target::Index(self.end().1),
+                target: Target::Index(self.candidate.log_end.1),
                 // The candidate has its proof. An entry on which etcd's releases differ becomes a warning.
                 allows_unproven: true,
                 includes_uncommitted: true,
@@ -233,7 +240,10 @@ impl Chosen<'_> {
             open(fs, &scratch, None, false)?
         };
         if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
-            for entry in wal.log()?.between(applier.applied, self.end().1) {
+            for entry in wal
+                .log()?
+                .between(applier.applied, self.candidate.log_end.1)
+            {
                 apply_entries(&mut applier, &[entry?])?;
             }
         }

@@ -5,7 +5,7 @@ use varve_archive::Position;
 
 use super::Request;
 use super::choice::Relation;
-use super::source::{Intact, Source, Wal};
+use super::source::{Source, Wal};
 use crate::evidence::Overlap;
 use crate::replay::{Error, Inputs};
 
@@ -23,6 +23,14 @@ pub(super) enum Method {
     Unusable,
 }
 
+/// Where data ends in the last cluster that served it. Candidates are ranked and described by this.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Served {
+    pub(super) cluster_id: Option<u64>,
+    /// The term and the index of the last entry.
+    pub(super) end: (u64, u64),
+}
+
 /// A state that a recovery could create. Sources are identified by their positions.
 #[derive(Debug)]
 pub(super) struct Candidate {
@@ -30,8 +38,8 @@ pub(super) struct Candidate {
     pub(super) base: usize,
     /// The source whose WAL continues the base.
     pub(super) wal: Option<usize>,
-    /// The term and the index of the last entry.
-    pub(super) end: (u64, u64),
+    /// The term and the index of the last entry in its own log.
+    pub(super) log_end: (u64, u64),
     /// The last entry that is known to be committed.
     pub(super) committed: Position,
     pub(super) highest_revision: i64,
@@ -70,7 +78,7 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
             Method::Database
         };
         for (other, wal) in wals().filter(|(other, _)| *other != at || source.member.is_none()) {
-            match continuation(request, start, database, wal) {
+            match continuation(request, start, source, wal) {
                 Ok(Some(end)) => found.push(candidate(method, Some((other, wal)), end)),
                 Ok(None) => {}
                 Err(error) => failures.push((other, error)),
@@ -100,11 +108,11 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
     found
 }
 
-/// The term and the index up to which `wal` continues the state at `start`, which `database` holds unless it is archived.
+/// The term and the index up to which `wal` continues the state of `base`, which is at `start`.
 fn continuation(
     request: &Request,
     start: Position,
-    database: Option<&Intact>,
+    base: &Source,
     wal: &Wal,
 ) -> Result<Option<(u64, u64)>, Error> {
     let Some(end) = wal
@@ -116,7 +124,10 @@ fn continuation(
     };
     let mut unrevised = start;
     unrevised.revision = 0;
-    let is_proven = match (wal.scan.compare(unrevised), database) {
+    let cluster_id = wal.scan.metadata.as_ref().map(|it| it.cluster_id);
+    let is_proven = match (wal.scan.compare(unrevised), &base.database) {
+        // It has no fingerprint yet, but a recovery's ID is random, so only one state ever began that cluster.
+        _ if base.is_initial => cluster_id == base.cluster_id,
         (Overlap::EqualTo(_), _) => true,
         (Overlap::Different, _) if start.term > 0 => false,
         (_, None) => false,
@@ -158,7 +169,7 @@ impl Candidate {
             method,
             base,
             wal: wal.map(|(at, _)| at),
-            end,
+            log_end: end,
             committed: logged.unwrap_or(start),
             highest_revision: start
                 .revision
@@ -172,7 +183,20 @@ impl Candidate {
         [base].into_iter().chain(wal.filter(|wal| *wal != base))
     }
 
-    pub(super) fn cluster_id(&self, sources: &[Source]) -> Option<u64> {
+    pub(super) fn is_unserved(&self, sources: &[Source]) -> bool {
+        sources[self.base].unserved.is_some()
+    }
+
+    pub(super) fn served(&self, sources: &[Source]) -> Served {
+        let (cluster_id, end) = match &sources[self.base].unserved {
+            Some(it) => (it.provenance.source_cluster_id, it.provenance.source_end),
+            None => (self.log_cluster_id(sources), self.log_end),
+        };
+        Served { cluster_id, end }
+    }
+
+    /// The cluster of its own log.
+    pub(super) fn log_cluster_id(&self, sources: &[Source]) -> Option<u64> {
         let in_wal = self
             .wal_in(sources)
             .and_then(|wal| wal.scan.metadata.as_ref());
@@ -188,7 +212,7 @@ impl Candidate {
     /// Whether its log has the entry at `position`. `None` if nothing shows that.
     pub(super) fn includes(&self, position: Position, sources: &[Source]) -> Option<bool> {
         let [index, _, fingerprint] = position.to_words();
-        if index > self.end.1 {
+        if index > self.log_end.1 {
             return None;
         }
         let base = &sources[self.base];
@@ -210,13 +234,19 @@ impl Candidate {
     }
 
     pub(super) fn relation(&self, other: &Self, sources: &[Source]) -> Relation {
-        let ids = self.cluster_id(sources).zip(other.cluster_id(sources));
+        let differ = |[a, b]: [Option<u64>; 2]| a.zip(b).is_some_and(|(a, b)| a != b);
+        let pair = [self, other];
+        let logs = pair.map(|it| it.log_cluster_id(sources));
         let base = sources[other.base].database.as_ref();
         let has_its_base = self.base == other.base
             && base.is_some_and(|it| it.position.index == other.committed.index);
-        if ids.is_some_and(|(a, b)| a != b) {
+        if differ(pair.map(|it| it.served(sources).cluster_id)) {
             Relation::Differs
-        } else if self.end.1 < other.committed.index {
+        } else if logs[0] != logs[1] && pair.iter().any(|it| it.is_unserved(sources)) {
+            // A recovery has dropped the entries that could prove it. Its data may also be the operator's own choice,
+            // which later data must not replace by itself.
+            Relation::Unknown
+        } else if self.log_end.1 < other.committed.index {
             Relation::Behind
         } else if self.wal.is_some() && self.wal == other.wal || has_its_base {
             Relation::Includes
@@ -232,7 +262,7 @@ impl Candidate {
     }
 
     pub(super) fn describe(&self, sources: &[Source]) -> String {
-        let (base, (term, index)) = (&sources[self.base], self.end);
+        let (base, (term, index)) = (&sources[self.base], self.served(sources).end);
         let data = match (self.method, self.wal) {
             (Method::Wal | Method::Unusable, _) => format!("the WAL of {}", base.name),
             (Method::Archive | Method::Database, Some(wal)) => {
@@ -241,6 +271,9 @@ impl Candidate {
             _ => base.name.clone(),
         };
         match index {
+            _ if self.is_unserved(sources) => format!(
+                "{data} (term {term}, index {index} before its recovery, which has never served)"
+            ),
             0 if self.method == Method::Archive => {
                 format!("{data} (revision {})", self.committed.revision)
             }

@@ -1,10 +1,15 @@
-//! What a recovery was made from. The recovered member reports it, so that the others can tell what joining it loses.
+//! What a recovery was made from.
+//!
+//! A recovery resets the cluster ID, the log position and the membership. Until it has served, those say nothing about
+//! what clients have seen, so the record keeps the earlier ones.
 use serde::{Deserialize, Serialize};
+use varve_raftnode::membership::{Cluster, Member};
 use varve_vfs::DynFs;
 
 use crate::layout::DataDir;
 use crate::side_file::SideFile;
 
+/// The part that the recovered member reports, so that the others can tell what joining it loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// The recovered cluster, and its first revision.
@@ -16,10 +21,58 @@ pub struct Provenance {
     pub source_end: (u64, u64),
 }
 
+/// The contents of `member/recovered`.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Recovery {
+    #[serde(flatten)]
+    pub(super) provenance: Provenance,
+    /// The membership in the source.
+    #[serde(default, with = "members")]
+    pub(super) source_members: Option<Cluster>,
+    /// The membership in the files that the recovery replaced.
+    #[serde(default, with = "members")]
+    pub(super) replaced_members: Option<Cluster>,
+    /// The highest revision that clients can have seen in the source or in those files.
+    #[serde(default)]
+    pub(super) served_revision: i64,
+}
+
 impl Provenance {
     /// Returns `None` unless `varve recover` created the cluster `cluster_id` in this directory.
     pub fn read(fs: &DynFs, dir: &DataDir, cluster_id: u64) -> Option<Self> {
-        let found: Self = SideFile::PROVENANCE.read(fs, dir).ok()?.found()?;
+        let found = Recovery::read(fs, dir)?.provenance;
         (found.cluster_id == cluster_id).then_some(found)
+    }
+}
+
+impl Recovery {
+    pub(super) fn read(fs: &DynFs, dir: &DataDir) -> Option<Self> {
+        SideFile::PROVENANCE.read(fs, dir).ok()?.found()
+    }
+}
+
+/// Stores a cluster as the list of its members.
+mod members {
+    use serde::{Deserializer, Serializer};
+
+    use super::{Cluster, Deserialize as _, Member, Serialize as _};
+
+    #[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+    pub(super) fn serialize<S: Serializer>(it: &Option<Cluster>, to: S) -> Result<S::Ok, S::Error> {
+        let list = it.as_ref().map(|it| it.members().collect::<Vec<_>>());
+        list.serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(
+        from: D,
+    ) -> Result<Option<Cluster>, D::Error> {
+        let Some(list) = Option::<Vec<Member>>::deserialize(from)? else {
+            return Ok(None);
+        };
+        let mut cluster = Cluster::new(0, 0);
+        for member in list {
+            cluster.restore_member(member);
+        }
+        Ok(Some(cluster))
     }
 }

@@ -14,10 +14,11 @@ use varve_machine::apply::downgrade::Downgrade;
 use varve_machine::{CompatVersion, EngineKind, StartError};
 use varve_mvcc::hash_snapshot;
 use varve_raftnode::membership::Cluster;
-use varve_vfs::{DynFs, File, OpenOptions};
+use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 use varve_wal::outline::{End, Outline};
 
-use super::{Provenance, Request, is_url};
+use super::provenance::Recovery;
+use super::{Request, is_url};
 use crate::database::{Database, EngineOptions};
 use crate::directory::advice::absolute;
 use crate::directory::digest::Digest;
@@ -57,8 +58,13 @@ pub struct Source {
     pub cluster_id: Option<u64>,
     /// A member that could start from its files, with the term and the index of its last entry.
     pub(super) member: Option<(Standby, (u64, u64))>,
-    /// Set if `varve recover` created that member, and it has never had a leader. Its data is then still its source's.
-    pub(super) unserved: Option<Provenance>,
+    /// Set if `varve recover` created the database, and no source shows that its cluster has had a leader. Its data is
+    /// then still its source's.
+    pub(super) unserved: Option<Recovery>,
+    /// Whether its database is still the one that `varve recover` created, which every log of that cluster continues.
+    pub(super) is_initial: bool,
+    /// Whether it is only a WAL directory.
+    pub(super) is_wal_dir: bool,
     pub(super) database: Option<Intact>,
     pub(super) wal: Option<Wal>,
     pub(super) archive: Option<Archived>,
@@ -183,8 +189,9 @@ impl Source {
                     .into());
             }
         };
-        let mut dir = DataDir::new(&found.path, None);
-        dir.wal = found.wal.clone().unwrap_or(dir.wal);
+        // The side files are beside `snap`, also in a directory that is no longer called `member`.
+        let member = found.snap.as_deref().map_or(found.path.clone(), parent_dir);
+        let mut dir = DataDir::with_member(&found.path, member, found.wal.as_deref());
         dir.snap = found.snap.clone().unwrap_or(dir.snap);
         self.read_directory(&fs, &dir, parts)
     }
@@ -270,13 +277,19 @@ impl Source {
         }
         if has_wal && files.has_wal()? {
             self.read_wal(files, fingerprint)?;
-            if let (Some((_, (FIRST_TERM, _))), Some(id)) = (&self.member, self.cluster_id) {
-                self.unserved = Provenance::read(fs, dir, id);
-            }
         } else if has_wal && self.database.is_some() {
             self.findings
                 .push(format!("WAL: none in {}", absolute(&dir.wal).display()));
             self.lacks_wal = true;
+        }
+        self.is_wal_dir = !has_snap;
+        if let Some(database) = &self.database {
+            let is_own = |it: &Recovery| self.is_of(it.provenance.cluster_id) != Some(false);
+            self.unserved = Recovery::read(fs, dir).filter(is_own);
+            if let Some(recovery) = &self.unserved {
+                self.is_initial = database.position.term == FIRST_TERM;
+                self.cluster_id = Some(recovery.provenance.cluster_id);
+            }
         }
         Ok(())
     }
@@ -512,8 +525,17 @@ impl Source {
         Ok(())
     }
 
+    /// `None` if it does not name its cluster.
+    pub(super) fn is_of(&self, cluster_id: u64) -> Option<bool> {
+        self.cluster_id.map(|id| id == cluster_id)
+    }
+
+    /// The members of the cluster that last served its data.
     pub(super) fn members(&self) -> Option<&Cluster> {
-        self.database.as_ref().map(|database| &database.members)
+        match &self.unserved {
+            Some(recovery) => recovery.source_members.as_ref(),
+            None => self.database.as_ref().map(|database| &database.members),
+        }
     }
 
     pub fn is_empty(&self) -> bool {

@@ -238,7 +238,8 @@ impl Peers {
                 .old()
                 .find_map(|(_, old)| old.restored.filter(|it| it.cluster_id == id));
             let may_follow = if own.cluster_id == Some(id) {
-                restored.is_some()
+                // With data, it is told why it cannot.
+                restored.is_some() || !own.is_empty()
             } else {
                 self.join == Join::Quorum(id) && (own.is_empty() || restored.is_some())
             };
@@ -264,19 +265,18 @@ impl Peers {
         if follows {
             return Verdict::Stop(
                 "no recovered member responds that this one can join yet. Start it and the others that its plan lists, check their \
-                 logs, and run this command again. If it is not listed above, pass its peer URL as --follow=URL. Do not start this \
-                 member before".to_owned(),
+                 logs, and run this command again. If it is not listed above, pass its peer URL as --follow=URL. If its plan does not \
+                 list this member or enough others that exist, recover it again with --alone. Do not start this member before".to_owned(),
             );
         }
         for (name, old) in self.old().filter(|_| !is_deliberate) {
-            let ids = chosen.and_then(Chosen::cluster_id).zip(old.cluster_id);
-            let (term, index) = chosen.map_or((0, 0), Chosen::end);
-            let is_ahead = old.end > (term, index) || old.end.0 == 0 && old.end.1 > index;
-            if old.differs || ids.is_some_and(|(a, b)| a != b) {
+            let end = chosen.map_or(Some((0, 0)), |it| it.end_in(old.cluster_id));
+            let Some((term, index)) = end.filter(|_| !old.differs) else {
                 return Verdict::Stop(format!(
                     "{name} belongs to another history. Stop it and run `varve recover` there too, and then choose with --use SOURCE"
                 ));
-            } else if is_ahead {
+            };
+            if old.end > (term, index) || old.end.0 == 0 && old.end.1 > index {
                 return Verdict::Stop(format!(
                     "{name} may have later writes. Stop it, and run `varve recover` there. To go without its data, pass --use SOURCE"
                 ));

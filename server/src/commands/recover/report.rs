@@ -58,6 +58,22 @@ pub(super) fn other_voters(old: &Cluster, members: &InitialCluster) -> Option<St
     })
 }
 
+/// A warning if the new cluster depends on members that the old one did not have, as outdated settings would list them.
+fn unknown_voters(old: &Cluster, members: &InitialCluster) -> Option<String> {
+    let old_urls: Vec<_> = old.members().flat_map(|it| &it.peer_urls).collect();
+    let unknown = members
+        .iter()
+        .filter(|(_, urls)| !urls.iter().any(|url| old_urls.contains(&url)));
+    let names: Vec<_> = unknown.map(|(name, _)| name.as_str()).collect();
+    (members.len() > 1 && 2 * names.len() >= members.len()).then(|| {
+        format!(
+            "Warning: the new cluster has no majority without {}, which the old one did not have. If those machines do not \
+             exist, correct --initial-cluster or add --alone, and print a new plan.",
+            names.join(", ")
+        )
+    })
+}
+
 impl<'a> Report<'a> {
     /// `replaced` names the directories for the member's old files.
     pub(super) fn new(
@@ -138,17 +154,26 @@ impl<'a> Report<'a> {
 
     /// States only positions. Equal IDs and a lower index do not prove that the recovered data includes this member's.
     pub(super) fn comparison(&self, target: &Target) -> Option<String> {
-        let recovery = target.provenance?;
         let OwnEnd {
             cluster_id,
             entry: own,
             ..
         } = self.survey.own_end();
+        let Some(recovery) = target.provenance else {
+            return (own.1 > 0).then(|| format!(
+                "Warning: this member's log ends at term {}, index {}, and may be longer than the recovered data's. No member that \
+                 responds knows where that ended.",
+                own.0, own.1
+            ));
+        };
         let (term, index) = recovery.source_end;
         match (cluster_id, recovery.source_cluster_id) {
             (Some(id), Some(theirs)) if id != theirs => Some(format!(
                 "Warning: this member's data is from cluster {id:x}, and the last recovery used cluster {theirs:x}, so they cannot be compared."
             )),
+            (Some(_), None) => Some(
+                "Warning: the last recovery used data that does not name its cluster, so this member's may be later.".to_owned(),
+            ),
             // A rewind to a revision has no position, and a database of etcd 3.4 no term.
             _ if term > 0 && own > (term, index) => Some(format!(
                 "Warning: this member's log goes on to term {}, index {}, and the recovered data ended at term {term}, index {index}.",
@@ -208,8 +233,13 @@ impl<'a> Report<'a> {
             ),
         });
 
+        plan.extend(old.and_then(|old| unknown_voters(old, members)));
+
         let comparison = if self.survey.is_deliberate() {
             "Apply this plan on this member only."
+        } else if chosen.cluster_id().is_none() {
+            "This data does not name its cluster, so its term and index say nothing about theirs. If one has data, run this command \
+             there instead, with the same sources."
         } else {
             "Print a plan on each that has data, and apply only the one with the highest term, then index. \
              If their clusters differ, an earlier recovery has left one out: take the one that clients have used last."

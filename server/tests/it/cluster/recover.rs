@@ -1,5 +1,6 @@
 //! `varve recover`, with the members' own flags and the commands that it prints.
 mod follow;
+mod unserved;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

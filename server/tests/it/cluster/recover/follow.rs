@@ -46,7 +46,7 @@ fn a_follower_warns_of_its_longer_log_and_never_lowers_the_revision() {
     apply(&plan(&group, 1, &["--alone"], 0), 0);
     let again = plan(&group, 1, &["--alone"], 0);
     assert!(!again.contains("may have writes"), "{again}");
-    assert!(again.contains("has never served. Compare it"), "{again}");
+    assert!(again.contains("which has never served"), "{again}");
     start_recovered(&mut group, 0);
     // No client has seen the later recovery yet.
     let join = plan(&group, 1, &["--follow"], 0);
@@ -145,5 +145,31 @@ fn a_follower_needs_neither_the_recovered_member_nor_its_peers_in_its_settings()
     plan(&group, 1, &[&outdated, &follow], 0);
     group.start(1, &[1, 2], "new");
     group.wait_healthy(1);
+    assert_eq!(value(&group, 1, "account"), VALUE);
+}
+
+#[test]
+fn a_follower_says_so_if_no_member_knows_where_the_recovered_data_ended() {
+    let mut group = cluster(3, false, &[]);
+    stop_all(&mut group);
+    apply(&plan(&group, 0, &[], 0), 0);
+    std::fs::remove_file(group.seats[0].data_dir.join("member/recovered")).unwrap();
+    start_recovered(&mut group, 0);
+    let join = plan(&group, 1, &["--follow"], 0);
+    assert!(join.contains("may be longer than the recovered"), "{join}");
+}
+
+#[test]
+fn a_member_that_a_forced_start_left_out_is_told_how_to_follow() {
+    let mut group = cluster(3, false, &[]);
+    stop_all(&mut group);
+    group.seats[0].flags = vec!["--force-new-cluster".to_owned()];
+    group.start(0, &all(&group), "new");
+    group.wait_healthy(0);
+    group.seats[1].flags = vec![format!("--join={}", group.seats[0].client_url())];
+    refuses(&group, 1, &["--follow"], "move its files aside");
+    wipe(&mut group, 1);
+    plan(&group, 1, &["--follow"], 0);
+    group.start(1, &all(&group), "new");
     assert_eq!(value(&group, 1, "account"), VALUE);
 }
