@@ -5,6 +5,7 @@
 //! 3. [`Chosen::build`] creates a member from it, which a [`Swap`] puts in the place of the old one.
 //!
 //! The source decides the data, and nothing else. No source is written to.
+mod archived;
 mod build;
 mod candidate;
 mod choice;
@@ -228,15 +229,7 @@ impl<'a> Survey<'a> {
             ));
         }
         let facts = self.candidates.iter().map(|candidate| Facts {
-            end: match candidate.served(sources) {
-                // A recovery of an abandoned history may be deliberate, so it only ranks last.
-                served
-                    if candidate.is_unserved(sources) && self.is_superseded(served.cluster_id) =>
-                {
-                    (0, 0)
-                }
-                served => served.end,
-            },
+            end: self.rank(candidate),
             is_usable: candidate.method != Method::Unusable,
             is_superseded: self.is_superseded(candidate.log_cluster_id(sources)),
             is_doubtful: candidate.doubt.is_some(),
@@ -287,7 +280,7 @@ impl<'a> Survey<'a> {
             )),
             Err(Stop::Conflict(best, other, relation)) => {
                 // A database of etcd 3.4 has no term, so it ranks last although it may be ahead.
-                let (best, other, relation) = match (relation, facts[other].end) {
+                let (best, other, relation) = match (relation, self.candidates[other].log_end) {
                     (Relation::Behind, (0, _)) => (other, best, Relation::Unknown),
                     _ => (best, other, relation),
                 };
@@ -306,6 +299,25 @@ impl<'a> Survey<'a> {
                 };
                 Err(format!("{conflict}. To choose, pass {}{alternative}", option(best)))
             }
+        }
+    }
+
+    /// The term and the index by which a candidate ranks. They order only one history, so a candidate that is known to be
+    /// earlier by other means ranks last. It still has to be included in the winner, or the operator chooses.
+    fn rank(&self, candidate: &Candidate) -> (u64, u64) {
+        let (sources, served) = (&self.sources, candidate.served(&self.sources));
+        let is_abandoned = |it: &Candidate| self.is_superseded(it.served(sources).cluster_id);
+        let is_later = |other: &Candidate| {
+            other.doubt.is_none()
+                && !is_abandoned(other)
+                && served.is_before(&other.served(sources))
+        };
+        if is_abandoned(candidate) && candidate.is_unserved(sources)
+            || self.candidates.iter().any(is_later)
+        {
+            (0, 0)
+        } else {
+            served.end
         }
     }
 
@@ -376,9 +388,10 @@ impl Chosen<'_> {
         self.base().members()
     }
 
-    /// An upper bound of its revision.
-    pub fn highest_revision(&self) -> i64 {
-        self.candidate.highest_revision
+    /// The bounds of the last revision that it has served.
+    pub fn revisions(&self) -> (i64, i64) {
+        let served = self.served();
+        (served.min_revision, served.max_revision)
     }
 
     /// The approximate size of the data.
@@ -402,7 +415,8 @@ impl Chosen<'_> {
         }
         for (at, source) in sources.iter().enumerate() {
             // The entries of a member that has never run have no fingerprints.
-            let is_whole = candidate.method == Method::Member && at == candidate.base;
+            let is_whole = candidate.method == Method::Member && at == candidate.base
+                || candidate.wal == Some(at) && source.is_wal_dir;
             let is_included = |last: Position| {
                 is_whole && last.index <= end || candidate.includes(last, sources) == Some(true)
             };

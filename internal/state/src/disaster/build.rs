@@ -128,17 +128,21 @@ impl Chosen<'_> {
 
         let dir = DataDir::new(root, None);
         let unserved = self.base().unserved.as_ref();
-        let source_revision = unserved.map_or(old_revision, |it| it.served_revision);
+        let (source_revision, served_revision) = unserved
+            .map_or((old_revision, old_revision), |it| {
+                (it.provenance.source_revision, it.served_revision)
+            });
         let recovery = Recovery {
             provenance: Provenance {
                 cluster_id: new.cluster_id,
                 revision,
                 source_cluster_id: self.cluster_id(),
                 source_end: self.served().end,
+                source_revision,
             },
             source_members: self.members().or(old_members.as_ref()).cloned(),
             replaced_members: self.survey.own_members().cloned(),
-            served_revision: source_revision.max(self.survey.own_end().revision),
+            served_revision: served_revision.max(self.survey.own_end().revision),
         };
         SideFile::PROVENANCE.write(fs, &dir, &recovery)?;
 

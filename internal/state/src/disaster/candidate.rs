@@ -29,6 +29,17 @@ pub(super) struct Served {
     pub(super) cluster_id: Option<u64>,
     /// The term and the index of the last entry.
     pub(super) end: (u64, u64),
+    /// The revision of the base, or 0 if it is unknown.
+    pub(super) min_revision: i64,
+    pub(super) max_revision: i64,
+}
+
+impl Served {
+    /// Whether `other` has applied a revision that this cannot have. Unlike terms and indexes, revisions keep rising across
+    /// recoveries. Within one history, this agrees with Raft's order.
+    pub(super) const fn is_before(&self, other: &Self) -> bool {
+        self.min_revision > 0 && self.max_revision < other.min_revision
+    }
 }
 
 /// A state that a recovery could create. Sources are identified by their positions.
@@ -42,6 +53,7 @@ pub(super) struct Candidate {
     pub(super) log_end: (u64, u64),
     /// The last entry that is known to be committed.
     pub(super) committed: Position,
+    base_revision: i64,
     pub(super) highest_revision: i64,
     pub(super) doubt: Option<String>,
 }
@@ -171,6 +183,7 @@ impl Candidate {
             wal: wal.map(|(at, _)| at),
             log_end: end,
             committed: logged.unwrap_or(start),
+            base_revision: start.revision,
             highest_revision: start
                 .revision
                 .saturating_add_unsigned(end.1.saturating_sub(start.index)),
@@ -188,11 +201,20 @@ impl Candidate {
     }
 
     pub(super) fn served(&self, sources: &[Source]) -> Served {
-        let (cluster_id, end) = match &sources[self.base].unserved {
-            Some(it) => (it.provenance.source_cluster_id, it.provenance.source_end),
-            None => (self.log_cluster_id(sources), self.log_end),
-        };
-        Served { cluster_id, end }
+        match &sources[self.base].unserved {
+            Some(recovery) => Served {
+                cluster_id: recovery.provenance.source_cluster_id,
+                end: recovery.provenance.source_end,
+                min_revision: recovery.provenance.source_revision,
+                max_revision: recovery.provenance.source_revision,
+            },
+            None => Served {
+                cluster_id: self.log_cluster_id(sources),
+                end: self.log_end,
+                min_revision: self.base_revision,
+                max_revision: self.highest_revision,
+            },
+        }
     }
 
     /// The cluster of its own log.

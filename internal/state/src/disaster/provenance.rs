@@ -19,6 +19,9 @@ pub struct Provenance {
     pub source_cluster_id: Option<u64>,
     /// The term and the index of the source's last entry.
     pub source_end: (u64, u64),
+    /// The last revision that the source has served.
+    #[serde(default)]
+    pub source_revision: i64,
 }
 
 /// The contents of `member/recovered`.
@@ -32,7 +35,7 @@ pub(super) struct Recovery {
     /// The membership in the files that the recovery replaced.
     #[serde(default, with = "members")]
     pub(super) replaced_members: Option<Cluster>,
-    /// The highest revision that clients can have seen in the source or in those files.
+    /// The last revision that the source or the replaced files have served.
     #[serde(default)]
     pub(super) served_revision: i64,
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use varve_archive::{Archive, Chain, Position, Repository, Target};
+use varve_archive::Position;
 use varve_backend::{Backend, Engine, ErrorKind};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::apply::compat::{check_cluster_version, may_serve_v2};
@@ -17,6 +17,7 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 use varve_wal::outline::{End, Outline};
 
+use super::archived::{Archived, Histories};
 use super::provenance::Recovery;
 use super::{Request, is_url};
 use crate::database::{Database, EngineOptions};
@@ -34,7 +35,7 @@ use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
 use crate::replay::{Log, Role, Scratch, Segments, Stored};
 
-type Failure = Box<dyn Error>;
+pub(super) type Failure = Box<dyn Error>;
 
 const EMPTY: &str = "empty";
 
@@ -97,23 +98,6 @@ pub(super) struct Wal {
     pub(super) last: Position,
     /// `None` unless a replay from the empty state is possible. Then, whether it is proven to reproduce the database.
     pub(super) rebuilds: Option<bool>,
-}
-
-/// The history that an archive would restore.
-#[derive(Debug)]
-pub(super) struct Archived {
-    archive: Archive,
-    pub(super) chain: Chain,
-    /// The last entry that can be reached. It is unknown for a rewind to a revision.
-    pub(super) position: Position,
-}
-
-/// The cluster IDs and the highest revision in an archive.
-#[derive(Debug, Default)]
-pub(super) struct Histories {
-    pub(super) current: Vec<u64>,
-    pub(super) superseded: Vec<u64>,
-    revision: i64,
 }
 
 impl Source {
@@ -432,99 +416,6 @@ impl Source {
         Ok(())
     }
 
-    fn read_archive(&mut self, request: &Request, url: &str) -> Result<(), Failure> {
-        let archive = Archive::read(Repository::for_reading(url)?.with_keys(request.keys.clone()))?;
-        let (all, histories) = (
-            archive.histories(),
-            self.histories.insert(Histories::default()),
-        );
-        let parse = |id: &Option<String>| u64::from_str_radix(id.as_deref()?, 16).ok();
-        for history in &all {
-            let ids = match history.superseded_by {
-                Some(_) => &mut histories.superseded,
-                None => &mut histories.current,
-            };
-            ids.extend(parse(&history.cluster_id));
-            histories.revision = histories.revision.max(history.latest.revision);
-        }
-        if all.is_empty() {
-            return Ok(());
-        }
-        archive.check_keys()?;
-        let mut chain = match archive.plan(request.target, request.timeline.as_deref()) {
-            Err(error @ varve_archive::ArchiveError::TooEarly { .. })
-                if !request.wants_archive() =>
-            {
-                self.findings.push(error.to_string());
-                return Ok(());
-            }
-            planned => planned?,
-        };
-        let history = chain.history();
-        self.cluster_id = parse(&history.cluster_id);
-        self.loses_v2_keys = history.timelines.iter().any(|it| it.version == 1);
-        self.bytes = chain.base_bytes();
-        let name = format!(
-            "history {} of cluster {}",
-            history.name,
-            history.cluster_id.as_deref().unwrap_or("unknown")
-        );
-        let mut position = Position::default();
-        if let Target::Revision(revision) = request.target {
-            if !history
-                .ranges
-                .iter()
-                .any(|it| (it.from.revision..=it.to.revision).contains(&revision))
-            {
-                return Err(format!("{name} cannot restore revision {revision}; `varveutl archive list` shows the recovery points").into());
-            }
-            position.revision = revision;
-            self.findings.push(format!(
-                "{name}: revision {revision} of {}",
-                history.latest.revision
-            ));
-        } else {
-            let mut time_ms = chain.base_moment().1;
-            let mut read = || {
-                while let Some(frame) = chain.next_frame()? {
-                    time_ms = frame.time_ms;
-                }
-                chain.finish()
-            };
-            let gap = match read() {
-                Err(error) if error.is_data_loss() && request.target == Target::Latest => {
-                    Some(error)
-                }
-                read => read.map(|()| None)?,
-            };
-            position = chain.position();
-            self.time = Some(varve_archive::format_time(
-                time_ms.max(chain.idle_until_ms()),
-            ));
-            // Entries that the archiver read back from the WAL have no revision.
-            let revision =
-                (position.revision > 0).then(|| format!(", revision {}", position.revision));
-            self.findings.push(format!(
-                "{name}: term {}, index {}{}",
-                position.term,
-                position.index,
-                revision.unwrap_or_default()
-            ));
-            self.findings.extend(gap.map(|error| {
-                format!(
-                    "the entries from there to index {} are lost: {error}",
-                    history.latest.index
-                )
-            }));
-        }
-        self.archive = Some(Archived {
-            archive,
-            chain,
-            position,
-        });
-        Ok(())
-    }
-
     /// `None` if it does not name its cluster.
     pub(super) fn is_of(&self, cluster_id: u64) -> Option<bool> {
         self.cluster_id.map(|id| id == cluster_id)
@@ -588,16 +479,5 @@ impl Wal {
         let (fs, dir): (_, &Path) = (&self.files.fs, &self.files.dir.wal);
         let segments = Segments::Intact(vec![varve_wal::Wal::open_all_read_only(fs, dir)?]);
         Ok(Log::new(Outline::read(fs, dir)?.0, segments))
-    }
-}
-
-impl Archived {
-    /// A new chain that ends at `position`.
-    pub(super) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
-        let target = match self.chain.target() {
-            revision @ Target::Revision(_) => revision,
-            _ => Target::Index(self.position.index),
-        };
-        self.archive.plan(target, Some(&self.chain.history().name))
     }
 }

@@ -46,7 +46,7 @@ pub(super) enum State {
     NotExamined(String),
     /// It has not examined its files yet.
     Starting,
-    /// It waits for a cluster.
+    /// It waits for a cluster. It may still have the files that `--follow` has moved aside.
     Empty,
     /// It belongs to a restored cluster in which this member has never run.
     Recovered(Restored),
@@ -71,6 +71,11 @@ pub(super) struct Old {
     end: (u64, u64),
     /// Whether its committed entries differ from the chosen data's.
     differs: bool,
+}
+
+pub(super) enum Rivalry {
+    OtherHistory,
+    Later,
 }
 
 /// Each peer is named as in [`Peer::name`].
@@ -269,20 +274,30 @@ impl Peers {
                  list this member or enough others that exist, recover it again with --alone. Do not start this member before".to_owned(),
             );
         }
-        for (name, old) in self.old().filter(|_| !is_deliberate) {
+        match self.rivals(chosen).next().filter(|_| !is_deliberate) {
+            Some((name, Rivalry::OtherHistory)) => Verdict::Stop(format!(
+                "{name} belongs to another history. Stop it and run `varve recover` there too, and then choose with --use SOURCE"
+            )),
+            Some((name, Rivalry::Later)) => Verdict::Stop(format!(
+                "{name} may have later writes. Stop it, and run `varve recover` there. To go without its data, pass --use SOURCE"
+            )),
+            None => Verdict::Recover,
+        }
+    }
+
+    /// The running members that may have writes that the chosen data lacks.
+    pub(super) fn rivals(
+        &self,
+        chosen: Option<&Chosen<'_>>,
+    ) -> impl Iterator<Item = (&str, Rivalry)> {
+        self.old().filter_map(move |(name, old)| {
             let end = chosen.map_or(Some((0, 0)), |it| it.end_in(old.cluster_id));
             let Some((term, index)) = end.filter(|_| !old.differs) else {
-                return Verdict::Stop(format!(
-                    "{name} belongs to another history. Stop it and run `varve recover` there too, and then choose with --use SOURCE"
-                ));
+                return Some((name, Rivalry::OtherHistory));
             };
-            if old.end > (term, index) || old.end.0 == 0 && old.end.1 > index {
-                return Verdict::Stop(format!(
-                    "{name} may have later writes. Stop it, and run `varve recover` there. To go without its data, pass --use SOURCE"
-                ));
-            }
-        }
-        Verdict::Recover
+            let is_later = old.end > (term, index) || old.end.0 == 0 && old.end.1 > index;
+            is_later.then_some((name, Rivalry::Later))
+        })
     }
 
     fn follow(
@@ -435,12 +450,9 @@ impl State {
         matches!(self, Self::Starting | Self::Old(_) | Self::Recovered(_))
     }
 
-    /// Whether its log was not compared with the chosen data, because it is silent or runs etcd.
+    /// Whether a plan there could find later data. Only the position of a running member's log rules that out.
     pub(super) fn is_uncompared(&self) -> bool {
-        matches!(
-            self,
-            Self::NotExamined(_) | Self::Old(Old { end: (_, 0), .. })
-        )
+        !matches!(self, Self::Old(Old { end: (_, 1..), .. }))
     }
 
     fn restored(&self) -> Option<Restored> {
@@ -457,7 +469,7 @@ impl fmt::Display for State {
         match self {
             Self::NotExamined(error) => write!(f, "not examined: {error}"),
             Self::Starting => f.write_str("starting"),
-            Self::Empty => f.write_str("running, empty"),
+            Self::Empty => f.write_str("running, waiting for a cluster"),
             Self::Recovered(Restored { cluster_id, .. }) => {
                 write!(f, "running, recovered as cluster {cluster_id:x}")
             }

@@ -157,7 +157,7 @@ impl<'a> Report<'a> {
         let OwnEnd {
             cluster_id,
             entry: own,
-            ..
+            revision,
         } = self.survey.own_end();
         let Some(recovery) = target.provenance else {
             return (own.1 > 0).then(|| format!(
@@ -171,13 +171,19 @@ impl<'a> Report<'a> {
             (Some(id), Some(theirs)) if id != theirs => Some(format!(
                 "Warning: this member's data is from cluster {id:x}, and the last recovery used cluster {theirs:x}, so they cannot be compared."
             )),
-            (Some(_), None) => Some(
-                "Warning: the last recovery used data that does not name its cluster, so this member's may be later.".to_owned(),
-            ),
+            (None, _) | (_, None) => (own.1 > 0).then(|| {
+                "Warning: a snapshot does not name its cluster, so nothing shows that the recovered data includes this member's."
+                    .to_owned()
+            }),
             // A rewind to a revision has no position, and a database of etcd 3.4 no term.
             _ if term > 0 && own > (term, index) => Some(format!(
                 "Warning: this member's log goes on to term {}, index {}, and the recovered data ended at term {term}, index {index}.",
                 own.0, own.1
+            )),
+            // A restore keeps the cluster ID, but resets the log.
+            _ if revision > recovery.source_revision => Some(format!(
+                "Warning: this member has served revision {revision}, and the recovered data ended at revision {}.",
+                recovery.source_revision
             )),
             _ => None,
         }
@@ -194,12 +200,18 @@ impl<'a> Report<'a> {
             format!("Use {}.", chosen.describe()),
             "Writes that none of these sources has are lost.".to_owned(),
         ];
-        plan.extend(chosen.cluster_id().map(|id| {
-            format!(
-                "The data is from cluster {id:x}, and ends at about revision {}.",
-                chosen.highest_revision()
-            )
-        }));
+        let cluster = chosen.cluster_id();
+        let cluster = cluster.map_or("an unknown cluster".to_owned(), |id| {
+            format!("cluster {id:x}")
+        });
+        let revision = match chosen.revisions() {
+            (0, _) => "an unknown revision".to_owned(),
+            (low, high) if low == high => format!("revision {low}"),
+            (low, high) => format!("a revision from {low} to {high}"),
+        };
+        plan.push(format!(
+            "The data is from {cluster}, and ends at {revision}."
+        ));
         plan.extend(chosen.notes());
         plan.push(format!(
             "Create a new cluster with the voters {members}, with the {engine} engine on this member."
@@ -235,16 +247,20 @@ impl<'a> Report<'a> {
 
         plan.extend(old.and_then(|old| unknown_voters(old, members)));
 
+        // `--use` may only be meant to skip an unreadable source, so it does not end the comparison.
         let comparison = if self.survey.is_deliberate() {
-            "Apply this plan on this member only."
-        } else if chosen.cluster_id().is_none() {
-            "This data does not name its cluster, so its term and index say nothing about theirs. If one has data, run this command \
-             there instead, with the same sources."
+            "They may have later writes, which this plan discards. If you want those, print a plan on each that has any files, \
+             and apply only the one with the latest data."
         } else {
-            "Print a plan on each that has data, and apply only the one with the highest term, then index. \
-             If their clusters differ, an earlier recovery has left one out: take the one that clients have used last."
+            "Print a plan on each that has any files, and apply only the one with the highest term, then index. If their clusters \
+             differ or are unknown, or another's revision is certainly higher, a recovery or a restore has left one out: take the \
+             highest revision, unless clients have used other data last."
         };
-        let mut first = Vec::new();
+        let mut first: Vec<_> = (self.peers.rivals(Some(chosen)))
+            .map(|(name, _)| {
+                format!("Warning: {name} may have later writes, which this plan discards. If you want those, recover there instead.")
+            })
+            .collect();
         let names = |test: fn(&State) -> bool| {
             let matching = self.peers.others.iter().filter(|peer| test(&peer.state));
             Some(

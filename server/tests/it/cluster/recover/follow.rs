@@ -173,3 +173,69 @@ fn a_member_that_a_forced_start_left_out_is_told_how_to_follow() {
     group.start(1, &all(&group), "new");
     assert_eq!(value(&group, 1, "account"), VALUE);
 }
+
+#[test]
+fn a_waiting_follower_is_not_taken_for_empty() {
+    let mut group = cluster(3, false, &[]);
+    stop_all(&mut group);
+    apply(&plan(&group, 0, &[], 0), 0);
+    start_recovered(&mut group, 0);
+    apply(&plan(&group, 1, &["--follow"], 0), 0);
+    wipe(&mut group, 0);
+    group.start(1, &all(&group), "new");
+    let planned = wait_for("the follower to respond", || {
+        Some(plan_or_refusal(&group, 2)).filter(|it| it.contains("waiting for a cluster"))
+    });
+    let step = planned
+        .lines()
+        .find(|it| it.contains("Print a plan on each"));
+    assert!(
+        step.expect(&planned).contains(&group.seats[1].peer_url()),
+        "{planned}"
+    );
+}
+
+fn plan_or_refusal(group: &Group, seat: usize) -> String {
+    let output = recover_command(group, seat, &[]).output().unwrap();
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[test]
+fn the_revisions_show_a_member_that_missed_a_restore() {
+    let mut group = cluster(3, false, &[]);
+    for _ in 0..30 {
+        group.ctl(&[0], &["del", "only lengthens the log"]);
+    }
+    group.equal_hashes();
+    let backup = save(&group);
+    stop_all(&mut group);
+    for seat in [0, 1] {
+        super::super::operator::restore(&mut group, seat, &backup);
+    }
+    for seat in [0, 1] {
+        group.start(seat, &all(&group), "new");
+    }
+    for _ in 0..8 {
+        group.ctl_at_last(&[1], &["put", "later", "x"]);
+    }
+    let revision = header(&group, 1, "revision");
+    group.seats[1].stop();
+    wipe(&mut group, 0);
+
+    let (stale, later) = (plan(&group, 2, &[], 0), plan(&group, 1, &[], 0));
+    assert!(stale.contains("take the highest revision"), "{stale}");
+    let bounds = |plan: &str| -> Vec<u64> {
+        let (_, rest) = plan.split_once(", and ends at ").expect(plan);
+        let words = rest.split_once('.').unwrap().0.split(' ');
+        words.filter_map(|word| word.parse().ok()).collect()
+    };
+    assert_eq!(bounds(&later)[0], revision, "{later}");
+    assert!(*bounds(&stale).last().unwrap() < revision, "{stale}");
+    apply(&stale, 0);
+    start_recovered(&mut group, 2);
+    let join = plan(&group, 1, &["--follow"], 0);
+    assert!(
+        join.contains(&format!("has served revision {revision},")),
+        "{join}"
+    );
+}

@@ -155,7 +155,8 @@ fn its_database_is_continued_by_its_clusters_wal_and_no_other() {
 
     let stray = ["--use", text(&database), "--use", text(&old_wal)];
     refuses(&group, 0, &stray, "--use");
-    recover(&mut group, &[text(&database), text(&wal)]);
+    let planned = recover(&mut group, &[text(&database), text(&wal)]);
+    assert!(!planned.contains("may have writes"), "{planned}");
     assert_eq!(value(&group, 0, "later"), "x");
 }
 
@@ -182,11 +183,27 @@ fn a_snapshot_from_before_it_does_not_outrank_a_member_that_has_served() {
         stopped.contains("may have later writes").then_some(())
     });
 
+    let chosen = plan(&group, 0, &["--use", text(&backup)], 0);
+    assert!(chosen.contains("recover there instead"), "{chosen}");
+
     group.seats[1].stop();
+    let first = format!("pass --use {}", text(&group.seats[1].data_dir));
+    let stopped = refuses(&group, 1, &[text(&backup)], "To choose");
+    assert!(
+        stopped
+            .replace(['\'', '\\'], "")
+            .contains(&first.replace('\'', "")),
+        "{stopped}"
+    );
+    let chosen = plan(&group, 0, &["--use", text(&backup)], 0);
+    assert!(chosen.contains("print a plan on each"), "{chosen}");
     let planned = plan(&group, 0, &[text(&backup)], 0);
-    assert!(planned.contains("does not name its cluster"), "{planned}");
+    assert!(planned.contains("from an unknown cluster"), "{planned}");
     apply(&planned, 0);
     start_recovered(&mut group, 0);
     let join = plan(&group, 1, &["--follow"], 0);
-    assert!(join.contains("this member's may be later"), "{join}");
+    assert!(
+        join.contains("nothing shows that the recovered data"),
+        "{join}"
+    );
 }
