@@ -21,6 +21,8 @@ pub enum FaultBug {
     EndlessTransfers,
     /// A member logs a client's bytes without decoding them.
     UnvalidatedProposal,
+    /// `varve recover --follow` does not record the cluster that an empty member must join.
+    FollowForgotten,
 }
 
 impl FaultBug {

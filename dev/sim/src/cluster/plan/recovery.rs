@@ -34,6 +34,8 @@ pub enum Episode {
     Founder,
     /// One member is restored and forced, and the members that it has removed return.
     ForcedRestore,
+    /// Empty members that must follow a recovered one start while it is down or cut off.
+    Follow,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -62,6 +64,7 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend((seed % 5 == 1).then_some(Episode::Join));
     episodes.extend((seed % 14 == 2).then_some(Episode::ForcedRestore));
     episodes.extend((seed % 7 == 4).then_some(Episode::Founder));
+    episodes.extend((seed % 7 == 6).then_some(Episode::Follow));
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

@@ -6,6 +6,7 @@
 //! - Damage that the guide calls repairable needs no operator. After other damage, the guide's remedies work.
 mod damage;
 mod episodes;
+mod follow;
 mod founder;
 mod join;
 mod old_member;
@@ -61,6 +62,7 @@ impl World<'_> {
             Episode::Outvote => self.outvote(),
             Episode::Founder => self.lose_founder(),
             Episode::ForcedRestore => self.force_restored_member(),
+            Episode::Follow => self.follow_recovered_member(),
             Episode::Join => self.grow(),
             Episode::WrongDonor => self.copy_from_wrong_donor(),
         }
