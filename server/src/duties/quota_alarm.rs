@@ -24,7 +24,8 @@ pub(crate) async fn run(core: Arc<Core>) {
     }
 }
 
-/// Whether the database is within its quota once it is compressed.
+/// Whether the database is within its quota once it is compressed. If that fails, only the alarm keeps other members'
+/// writes from filling the disk.
 async fn makes_room(core: &Core) -> bool {
     let quota = core.config().quota_bytes().unwrap_or(u64::MAX);
     let used = core.compress_database().await;

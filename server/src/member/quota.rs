@@ -10,6 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use tokio::time::Instant;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};
@@ -30,6 +31,8 @@ const MAX_COMPACTOR_VALUE_BYTES: usize = 20;
 const FAR_BYTES: u64 = 1 << 30;
 /// How long writes wait for a commit. A slow disk must not stop a member that can serve from memory.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
+/// The pause after a failed compression. An attempt can fill the disk for a moment, so requests must not repeat it.
+const COMPRESSION_RETRY: Duration = Duration::from_secs(5);
 
 impl Core {
     /// The database size that counts against the quota, as of the last backend commit.
@@ -39,17 +42,21 @@ impl Core {
     }
 
     /// On `lsm`, compresses the database, and returns the size of what was committed before. Equal data then counts the
-    /// same on every member, whether it came from clients, the log or a snapshot.
+    /// same on every member, whether it came from clients, the log or a snapshot. `None` if it failed, now or just before.
     pub(crate) async fn compress_database(&self) -> Option<u64> {
         if self.config().engine != Some(EngineKind::Lsm) {
             return None;
         }
         // The work keeps the lock if its caller is canceled.
-        let compressing = Arc::clone(&self.quota().compressing).lock_owned().await;
+        let mut failed_at = Arc::clone(&self.quota().compressing).lock_owned().await;
+        if failed_at.is_some_and(|time| time.elapsed() < COMPRESSION_RETRY) {
+            return None;
+        }
         let engine = self.store().backend().engine();
         let compressed = spawn_blocking(move || {
-            let _compressing = compressing;
-            engine.compress()
+            let outcome = engine.compress();
+            *failed_at = outcome.is_err().then(Instant::now);
+            outcome
         });
         let warn = |error: &dyn std::error::Error| tracing::warn!(%error, "failed to compress the database");
         let outcome = compressed.await.inspect_err(|error| warn(error)).ok()?;
@@ -59,17 +66,17 @@ impl Core {
     /// Whether a write of `cost` bytes stays below `limit`, if necessary after compressing the database.
     ///
     /// # Errors
-    /// The compression takes too long, so it is not known whether the database is full.
+    /// The compression fails or takes too long, so it is not known whether the database is full.
     async fn fits_below(&self, limit: u64, cost: u64) -> Result<bool, Status> {
         let fits = |used: u64| used.saturating_add(cost) < limit;
         if fits(self.quota_used_bytes()) {
             return Ok(true);
         }
-        if self.is_out_of_space() {
+        if self.is_out_of_space() || self.config().engine != Some(EngineKind::Lsm) {
             return Ok(false);
         }
         let used = tokio::time::timeout(self.config().request_timeout(), self.compress_database());
-        Ok(used.await.map_err(|_| RpcError::NoSpace)?.is_some_and(fits))
+        Ok(fits(used.await.ok().flatten().ok_or(RpcError::NoSpace)?))
     }
 
     /// Rejects a write of `cost` bytes that would use the reserve, or that would exceed the quota. The latter raises

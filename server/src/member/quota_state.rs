@@ -20,8 +20,8 @@ pub(crate) struct Quota {
     pub(super) uncommitted_bytes: AtomicU64,
     /// Held by the write that waits for a commit. Other writes queue here.
     pub(super) committing: tokio::sync::Mutex<()>,
-    /// Held while the database is being compressed.
-    pub(super) compressing: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the database is being compressed. It has the time of the last failure.
+    pub(super) compressing: Arc<tokio::sync::Mutex<Option<tokio::time::Instant>>>,
     /// Cost of the last write that was rejected to protect the reserve.
     pub(super) rejected_bytes: AtomicU64,
 }

@@ -67,6 +67,41 @@ fn serves_from_the_wal(engine: &str) {
 
 #[test]
 #[ignore = "needs root, to mount a tmpfs"]
+fn a_failed_compression_raises_no_alarm_and_is_not_repeated_for_each_write() {
+    const REJECTED: usize = 30;
+    let disk = SmallDisk::mount(150).unwrap();
+    let mut group = Group::new(vec![varve("3.6")]).unwrap();
+    group.seats[0].data_dir = disk.0.path().join("data");
+    group.seats[0].flags = vec!["--backend=lsm".into()];
+    group.start_all();
+    for number in 0..60 {
+        let value: String = (0..100_000).map(|_| fastrand::digit(16)).collect();
+        group.ctl(&[0], &["put", &format!("key{number}"), &value]);
+    }
+    assert!(group.seats[0].stop().success());
+    let mut filler = File::create(disk.0.path().join("filler")).unwrap();
+    std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err();
+    let filled = filler.metadata().unwrap().len();
+    filler.set_len(filled - (256 << 10)).unwrap();
+    // Only the compressed data is within this.
+    let quota = "--quota-backend-bytes=5000000";
+    group.seats[0].flags.push(quota.into());
+    group.restart(0);
+
+    for _ in 0..REJECTED {
+        let error = group.ctl_fails(&[0], &["put", "key", "value"]);
+        assert!(error.contains("database space exceeded"), "{error}");
+    }
+    let attempts = group.seats[0].output();
+    let attempts = attempts.matches("failed to compress").count();
+    assert!((1..REJECTED).contains(&attempts), "{attempts}");
+    assert_eq!(group.ctl(&[0], &["alarm", "list"]).trim(), "");
+    filler.set_len(0).unwrap();
+    group.ctl_at_last(&[0], &["put", "key", "value"]);
+}
+
+#[test]
+#[ignore = "needs root, to mount a tmpfs"]
 fn a_btree_member_serves_from_its_wal() {
     serves_from_the_wal("btree");
 }
