@@ -165,6 +165,12 @@ fn join(cluster: &mut Cluster, host: &Host) -> Result<Run> {
         status.is_ok_and(|status| number(&status["header"]["revision"]) >= wanted)
     };
     let (seconds, put) = beside_client(leader, || time_until(learner, has_data))?;
+    // A learner can also catch up from the log, which is another measurement.
+    let snapshots = learner.api.metric("etcd_network_snapshot_receive_success");
+    ensure!(
+        snapshots.is_ok_and(|count| count > 0.0),
+        "the learner got no snapshot; raise --pods or --seconds"
+    );
     leader.call("cluster/member/remove", json!({"ID": id}))?;
     cluster.members.truncate(1);
     fs::remove_dir_all(&host.data)?;
@@ -223,12 +229,16 @@ fn measure(
 
     let report = load(args, &cluster)?;
     fs::write(format!("{out}/{}.json", server.name), report.to_string())?;
-    let verdict = match report["reasons"].get(0).and_then(Value::as_str) {
-        Some(reason) => format!("no: {reason}"),
-        None => "yes".to_owned(),
+    let verdict = if report["held"] == true {
+        "yes".to_owned()
+    } else {
+        format!("no: {}", report["reasons"])
     };
     cells.push(("Limits held", verdict));
     cells.extend(format(load_metrics(&report)));
+
+    ensure!(report["ended_early"] == false, "the load ended early");
+    ensure!(cluster.members[0].is_running(), "the member has exited");
 
     first.slow_down()?;
     second.slow_down()?;
