@@ -5,7 +5,6 @@
 //! 3. [`Chosen::build`] creates a member from it, which a [`Swap`] puts in the place of the old one.
 //!
 //! The source decides the data, and nothing else. No source is written to.
-mod archived;
 mod build;
 mod candidate;
 mod choice;
@@ -17,7 +16,7 @@ use std::path::Path;
 
 use varve_archive::{Keys, Position, Target};
 use varve_raftnode::membership::Cluster;
-use varve_vfs::DynFs;
+use varve_vfs::{DynFs, parent_dir};
 
 pub use self::build::{Built, NewCluster, Revision};
 use self::candidate::{Candidate, Method, Served};
@@ -99,19 +98,18 @@ fn is_same(a: &str, b: &str) -> bool {
     resolve(a) == resolve(b)
 }
 
-/// The directories with the files of a follower that has not joined its cluster yet, and which still exist.
-fn moved_files(request: &Request) -> impl Iterator<Item = String> {
-    let Request { fs, dir, .. } = request;
-    // The member's own source reports an unreadable journal.
-    let name = Journal::read(fs, dir)
-        .ok()
-        .and_then(|journal| journal.moved_to);
-    let paths = name
-        .into_iter()
-        .flat_map(|name| [dir.root.join(&name), dir.wal.join(&name)]);
-    paths
+/// If the member in `dir` is a follower that has not joined its cluster yet, the directories with its old files that still
+/// exist. A separate WAL directory has its own, and may be any of `wals`.
+fn moved_files(fs: &DynFs, dir: &DataDir, wals: &[&Path]) -> Vec<String> {
+    // The member's source reports an unreadable journal.
+    let Some(name) = Journal::read(fs, dir).ok().and_then(|it| it.moved_to) else {
+        return Vec::new();
+    };
+    let parents = [&*dir.root].into_iter().chain(wals.iter().copied());
+    (parents.map(|parent| parent.join(&name)))
         .filter(|path| fs.exists(path).unwrap_or(true))
         .map(|path| path.display().to_string())
+        .collect()
 }
 
 /// Whether any source has an entry from a leader of the cluster that the recovery in `source` created.
@@ -130,23 +128,46 @@ impl<'a> Survey<'a> {
     pub fn read(request: &'a Request) -> Self {
         let mut sources = vec![Source::of_member(request)];
         let is_own_wal = |name: &str| is_same(&request.dir.wal.to_string_lossy(), name);
-        let moved = moved_files(request).filter(|_| sources[0].database.is_none());
-        let moved: Vec<_> = moved.collect();
-        let named = request.archive.iter().chain(&request.sources);
-        for name in named.chain(&request.only).chain(&moved) {
+        let add = |sources: &mut Vec<Source>, name: &String| {
             if !is_own_wal(name) && !sources.iter().any(|known| is_same(&known.name, name)) {
                 sources.push(Source::named(request, name));
             }
+        };
+        let named = request.archive.iter().chain(&request.sources);
+        for name in named.chain(&request.only) {
+            add(&mut sources, name);
         }
+        let mut moved = moved_files(&request.fs, &request.dir, &[&request.dir.wal]);
+        moved.retain(|_| sources[0].database.is_none());
+        // A copy of a member yields the same sources as the member.
+        let without_database = sources[1..]
+            .iter()
+            .filter(|it| it.database.is_none() && !is_url(&it.name));
+        let copies: Vec<_> = without_database.map(|it| Path::new(&it.name)).collect();
+        let of_copy = |root: &&Path| moved_files(&request.fs, &DataDir::new(root, None), &copies);
+        let copied: Vec<_> = copies.iter().flat_map(of_copy).collect();
+        for name in moved.iter().chain(&copied) {
+            add(&mut sources, name);
+        }
+        // Naming a follower's directory names the files that were moved within it.
+        let is_moved_from = |name: &str, parent: &str| {
+            let is_moved = moved.iter().chain(&copied).any(|it| is_same(it, name));
+            is_moved && is_same(&parent_dir(name.as_ref()).to_string_lossy(), parent)
+        };
         for (at, source) in sources.iter_mut().enumerate() {
+            if source.is_unrecognized && copied.iter().any(|it| is_moved_from(it, &source.name)) {
+                *source = Source::empty(source.name.clone());
+            }
             source.is_own = at == 0 || moved.iter().any(|name| is_same(&source.name, name));
+            let is_named = |name: &String| {
+                is_same(&source.name, name)
+                    || is_moved_from(&source.name, name)
+                    || at == 0 && is_own_wal(name)
+            };
             source.is_allowed = if request.only.is_empty() {
                 !request.wants_archive() || is_url(&source.name)
             } else {
-                request
-                    .only
-                    .iter()
-                    .any(|name| is_same(&source.name, name) || at == 0 && is_own_wal(name))
+                request.only.iter().any(is_named)
             };
         }
         for at in 0..sources.len() {

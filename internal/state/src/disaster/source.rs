@@ -1,6 +1,8 @@
 //! Reads one source: a data directory or a part of one, a snapshot or an archive.
 //!
 //! Corrupt data is known to be useless. Any other failure leaves the contents unknown, and the source unreadable.
+mod archive;
+
 use std::error::Error;
 use std::path::Path;
 use std::sync::Arc;
@@ -17,7 +19,7 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 use varve_wal::outline::{End, Outline};
 
-use super::archived::{Archived, Histories};
+use self::archive::{Archived, Histories};
 use super::provenance::Recovery;
 use super::{Request, is_url};
 use crate::database::{Database, EngineOptions};
@@ -35,7 +37,7 @@ use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
 use crate::replay::{Log, Role, Scratch, Segments, Stored};
 
-pub(super) type Failure = Box<dyn Error>;
+type Failure = Box<dyn Error>;
 
 const EMPTY: &str = "empty";
 
@@ -52,6 +54,8 @@ pub struct Source {
     /// Whether it is the member's directory, or has the files that `--follow` moved from there.
     pub(super) is_own: bool,
     pub is_unreadable: bool,
+    /// Whether it is a directory without any of a member's files, as a follower's separate WAL directory is.
+    pub(super) is_unrecognized: bool,
     /// Whether a running member has locked it.
     pub is_in_use: bool,
     /// The engine of a data directory, even if its database is corrupt.
@@ -116,6 +120,7 @@ impl Source {
             _ => None,
         };
         let mut source = Self::new(url.clone().unwrap_or_else(|| path.display().to_string()));
+        source.is_unrecognized = located.as_ref().is_ok_and(|it| it.kind == Kind::OtherDir);
         let read = match url {
             Some(url) => source.read_archive(request, &url),
             None => located
@@ -123,6 +128,10 @@ impl Source {
                 .and_then(|it| source.read_path(request, &it)),
         };
         source.finish(read)
+    }
+
+    pub(super) fn empty(name: String) -> Self {
+        Self::new(name).finish(Ok(()))
     }
 
     fn new(name: String) -> Self {

@@ -10,6 +10,11 @@ use super::args::Args;
 use super::peers::{Peers, State, Target};
 use crate::config::{Config, EngineKind, InitialCluster};
 
+/// Equal IDs do not prove a common history, so only one command that reads all files can compare members safely.
+const COMPARISON: &str = "If one has any files that are not among the sources above, copy its data and WAL directories here, and \
+    print a new plan with them as further arguments. If you cannot copy them, print a plan on each, and apply only the one with the \
+    highest term, then index. That can lose writes if a plan fails, or after any earlier recovery, restore or forced start.";
+
 pub(super) struct Report<'a> {
     args: &'a Args,
     config: &'a Config,
@@ -248,14 +253,12 @@ impl<'a> Report<'a> {
         plan.extend(old.and_then(|old| unknown_voters(old, members)));
 
         // `--use` may only be meant to skip an unreadable source, so it does not end the comparison.
-        let comparison = if self.survey.is_deliberate() {
-            "They may have later writes, which this plan discards. If you want those, print a plan on each that has any files, \
-             and apply only the one with the latest data."
+        let intent = if self.survey.is_deliberate() {
+            "This plan discards any later writes that they have. If you want those: "
         } else {
-            "Print a plan on each that has any files, and apply only the one with the highest term, then index. If their clusters \
-             differ or are unknown, or another's revision is certainly higher, a recovery or a restore has left one out: take the \
-             highest revision, unless clients have used other data last."
+            ""
         };
+        let comparison = format!("{intent}{COMPARISON}");
         let mut first: Vec<_> = (self.peers.rivals(Some(chosen)))
             .map(|(name, _)| {
                 format!("Warning: {name} may have later writes, which this plan discards. If you want those, recover there instead.")

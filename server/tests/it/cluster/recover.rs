@@ -258,9 +258,7 @@ fn an_etcd_peer_is_compared_by_the_operator() {
     group.seats[0].stop();
     wipe(&mut group, 2);
     let plan = plan(&group, 0, &[], 0);
-    let step = plan
-        .lines()
-        .find(|line| line.contains("Print a plan on each"));
+    let step = plan.lines().find(|line| line.contains("copy its data"));
     assert!(
         step.is_some_and(|it| it.contains(&group.seats[1].peer_url())),
         "{plan}"

@@ -186,9 +186,7 @@ fn a_waiting_follower_is_not_taken_for_empty() {
     let planned = wait_for("the follower to respond", || {
         Some(plan_or_refusal(&group, 2)).filter(|it| it.contains("waiting for a cluster"))
     });
-    let step = planned
-        .lines()
-        .find(|it| it.contains("Print a plan on each"));
+    let step = planned.lines().find(|it| it.contains("copy its data"));
     assert!(
         step.expect(&planned).contains(&group.seats[1].peer_url()),
         "{planned}"
@@ -223,7 +221,10 @@ fn the_revisions_show_a_member_that_missed_a_restore() {
     wipe(&mut group, 0);
 
     let (stale, later) = (plan(&group, 2, &[], 0), plan(&group, 1, &[], 0));
-    assert!(stale.contains("take the highest revision"), "{stale}");
+    assert!(
+        stale.contains("copy its data and WAL directories here"),
+        "{stale}"
+    );
     let bounds = |plan: &str| -> Vec<u64> {
         let (_, rest) = plan.split_once(", and ends at ").expect(plan);
         let words = rest.split_once('.').unwrap().0.split(' ');
@@ -238,4 +239,33 @@ fn the_revisions_show_a_member_that_missed_a_restore() {
         join.contains(&format!("has served revision {revision},")),
         "{join}"
     );
+}
+
+#[test]
+fn a_copy_of_a_follower_that_has_not_joined_offers_its_old_files() {
+    require_varve();
+    let mut group = Group::new(vec![binary(); 3]).unwrap();
+    let [wal, data_copy, wal_copy] =
+        ["wal", "data-copy", "wal-copy"].map(|it| group.dir.path().join(it));
+    group.seats[1].flags = vec![format!("--wal-dir={}", text(&wal))];
+    group.start_all();
+    group.seats[2].stop();
+    group.ctl_at_last(&[1], &["put", "later", "x"]);
+    group.seats[0].stop();
+    group.seats[1].stop();
+    apply(&plan(&group, 0, &[], 0), 0);
+    start_recovered(&mut group, 0);
+    apply(&plan(&group, 1, &["--follow"], 0), 0);
+    wipe(&mut group, 0);
+    copy_dir(&group.seats[1].data_dir, &data_copy);
+    copy_dir(&wal, &wal_copy);
+    let [data, wal] = [text(&data_copy), text(&wal_copy)];
+    let named = plan(&group, 2, &["--use", data, "--use", wal], 0);
+    assert!(
+        named.contains(&format!("Use {data}/before-recovery-1")),
+        "{named}"
+    );
+    apply(&plan(&group, 2, &["--alone", data, wal], 0), 0);
+    group.restart(2);
+    assert_eq!(value(&group, 2, "later"), "x");
 }

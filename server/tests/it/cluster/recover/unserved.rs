@@ -56,8 +56,9 @@ fn a_copy_counts_as_served_once_another_source_shows_a_leader() {
     group.restart(0);
     group.ctl(&[0], &["put", "later", "x"]);
     stop_all(&mut group);
-    recover(&mut group, &[text(&copy)]);
-    assert_eq!(value(&group, 0, "later"), "x");
+    let stopped = refuses(&group, 0, &[text(&copy)], "nothing proves that");
+    let last = format!("includes {} (term 1, index 1).", text(&copy));
+    assert!(stopped.contains(&last), "{stopped}");
 }
 
 #[test]
@@ -196,7 +197,7 @@ fn a_snapshot_from_before_it_does_not_outrank_a_member_that_has_served() {
         "{stopped}"
     );
     let chosen = plan(&group, 0, &["--use", text(&backup)], 0);
-    assert!(chosen.contains("print a plan on each"), "{chosen}");
+    assert!(chosen.contains("copy its data"), "{chosen}");
     let planned = plan(&group, 0, &[text(&backup)], 0);
     assert!(planned.contains("from an unknown cluster"), "{planned}");
     apply(&planned, 0);

@@ -1,24 +1,23 @@
 //! Reads a source that is an archive.
 use varve_archive::{Archive, Chain, Position, Repository, Target};
 
-use super::Request;
-use super::source::{Failure, Source};
+use super::{Failure, Request, Source};
 
 /// The history that an archive would restore.
 #[derive(Debug)]
-pub(super) struct Archived {
+pub(in crate::disaster) struct Archived {
     archive: Archive,
-    pub(super) chain: Chain,
+    pub(in crate::disaster) chain: Chain,
     /// The last entry that can be reached. It is unknown for a rewind to a revision.
-    pub(super) position: Position,
+    pub(in crate::disaster) position: Position,
 }
 
 /// The cluster IDs and the highest revision in an archive.
 #[derive(Debug, Default)]
-pub(super) struct Histories {
-    pub(super) current: Vec<u64>,
-    pub(super) superseded: Vec<u64>,
-    pub(super) revision: i64,
+pub(in crate::disaster) struct Histories {
+    pub(in crate::disaster) current: Vec<u64>,
+    pub(in crate::disaster) superseded: Vec<u64>,
+    pub(in crate::disaster) revision: i64,
 }
 
 impl Source {
@@ -118,7 +117,7 @@ impl Source {
 
 impl Archived {
     /// A new chain that ends at `position`.
-    pub(super) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
+    pub(in crate::disaster) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
         let target = match self.chain.target() {
             revision @ Target::Revision(_) => revision,
             _ => Target::Index(self.position.index),
