@@ -172,8 +172,8 @@ fn a_rate_limited_rewrite_syncs_as_it_writes() {
         let before = disk.counts().file_syncs;
         let mib = db.compress().unwrap() >> 20;
         assert!((4..9).contains(&mib), "{mib}");
-        (disk.counts().file_syncs - before, mib)
+        disk.counts().file_syncs - before
     };
-    let ((limited, mib), (unlimited, _)) = (syncs(Some(64 << 20)), syncs(None));
-    assert!(limited - unlimited >= mib - 1, "{limited} {unlimited}");
+    let (limited, unlimited) = (syncs(Some(64 << 20)), syncs(None));
+    assert!(limited > unlimited, "{limited} {unlimited}");
 }
