@@ -113,7 +113,13 @@ fn show_path(cli: &Cli, path: &Path, console: &mut Console<'_>) -> Result<bool> 
             !cli.verify,
             "no snapshots found in {path}, so nothing was checked"
         );
-        console.note(&"no snapshots found")?;
+        let is_member = found.snap.is_some();
+        console.note(&if is_member {
+            "no snapshots found. A member writes its first Raft snapshot after --snapshot-count entries, which is 10,000 or \
+             100,000 by default. Run etcd-dump-wal to see its entries, or etcd-dump-db to see its keys"
+        } else {
+            "no snapshots found"
+        })?;
     }
     Ok(is_good)
 }

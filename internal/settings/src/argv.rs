@@ -129,6 +129,7 @@ impl Typed {
         if matches!(name, "h" | "help") {
             return Ok(End::Help);
         }
+        let name = if name == "V" { "version" } else { name };
         self.given.insert(name.to_owned());
         if known::ignored(name) {
             self.warnings.push(Warning::Ignored(name.to_owned()));

@@ -88,7 +88,7 @@ impl fmt::Debug for WriteBatch {
 
 /// The result of [`Db::write_async`](crate::Db::write_async): the revision after the batch. It works with any runtime.
 ///
-/// The batch commits even if this future is dropped.
+/// Dropping this future does not cancel the batch, but hides its error, such as that of a call inside a transaction.
 #[derive(Debug)]
 #[must_use = "the batch may fail"]
 pub struct Commit(Arc<Mutex<Slot>>);

@@ -123,7 +123,7 @@ impl fmt::Debug for Watcher {
 
 /// The asynchronous form of a [`Watcher`], with the same items. See [`Watcher::into_stream`].
 ///
-/// Polling does no I/O, and canceling a pending `next()` loses no event.
+/// Polling blocks on the disk only to read previous values that are not cached. Canceling a pending `next()` loses no event.
 #[must_use = "streams do nothing unless polled"]
 pub struct EventStream(Subscription);
 

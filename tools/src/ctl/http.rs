@@ -313,7 +313,8 @@ fn scheme(endpoint: &str) -> String {
 
 fn describe(status: Option<u16>, reason: String) -> String {
     match status.and_then(|status| StatusCode::from_u16(status).ok()) {
-        None | Some(StatusCode::NOT_FOUND) => reason,
+        // These reasons are complete, and the status would only mislead.
+        None | Some(StatusCode::NOT_FOUND | StatusCode::RANGE_NOT_SATISFIABLE) => reason,
         Some(status) => format!("{status}: {reason}"),
     }
 }

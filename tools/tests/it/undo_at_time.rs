@@ -69,6 +69,7 @@ fn undo_restores_the_state_at_a_time() {
         let run = ctl(&server, &undo);
         assert_eq!(run.code, Some(1), "{run:?}");
         assert!(run.err.contains("failed to find the revision"), "{run:?}");
+        assert!(!run.err.contains("Satisfiable"), "{run:?}");
     }
     assert_eq!(ok(&server, "get a/ --prefix"), restored);
 }
