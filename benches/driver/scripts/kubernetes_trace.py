@@ -108,11 +108,12 @@ def container(name: str, settings: int) -> dict[str, Any]:
     options = ["url", "timeout", "token", "pool_size", "client_id"]
     env: list[dict[str, Any]] = []
     for option, system in itertools.islice(itertools.product(options, systems), settings):
-        source: dict[str, Any] = {
+        sources: dict[str, dict[str, Any]] = {
             "url": {"value": f"https://{system}.team-{secrets.randbelow(100)}.svc.cluster.local:8443"},
             "token": {"valueFrom": {"secretKeyRef": {"name": f"{system}-credentials", "key": "token"}}},
             "client_id": {"valueFrom": {"fieldRef": {"fieldPath": "metadata.name"}}},
-        }.get(option, {"value": str(secrets.randbelow(1000))})
+        }
+        source = sources.get(option, {"value": str(secrets.randbelow(1000))})
         env.append({"name": f"{name}_{system}_{option}".upper(), **source})
     probe = {"httpGet": {"path": f"/{name}/health", "port": 8080 + settings}, "periodSeconds": 5}
     return {
