@@ -8,25 +8,22 @@
 mod build;
 mod candidate;
 mod choice;
+mod gather;
 mod provenance;
+mod selection;
 mod source;
 mod swap;
 
-use std::path::Path;
-
 use varve_archive::{Keys, Position, Target};
 use varve_raftnode::membership::Cluster;
-use varve_vfs::{DynFs, parent_dir};
+use varve_vfs::DynFs;
 
 pub use self::build::{Built, NewCluster, Revision};
 use self::candidate::{Candidate, Method, Served};
-use self::choice::{Facts, Relation, Stop};
+use self::choice::Relation;
 pub use self::provenance::Provenance;
 pub use self::source::Source;
 pub use self::swap::{Record, Swap};
-use crate::directory::advice::absolute;
-use crate::directory::shell;
-use crate::evidence::{FIRST_TERM, Journal};
 use crate::layout::DataDir;
 use crate::replay::Scratch;
 
@@ -89,92 +86,10 @@ pub fn is_url(source: &str) -> bool {
     source.contains("://")
 }
 
-/// Whether two names lead to one source.
-fn is_same(a: &str, b: &str) -> bool {
-    let resolve = |name: &str| {
-        let path = Path::new(name.strip_prefix("file://").unwrap_or(name));
-        path.canonicalize().unwrap_or_else(|_| absolute(path))
-    };
-    resolve(a) == resolve(b)
-}
-
-/// If the member in `dir` is a follower that has not joined its cluster yet, the directories with its old files that still
-/// exist. A separate WAL directory has its own, and may be any of `wals`.
-fn moved_files(fs: &DynFs, dir: &DataDir, wals: &[&Path]) -> Vec<String> {
-    // The member's source reports an unreadable journal.
-    let Some(name) = Journal::read(fs, dir).ok().and_then(|it| it.moved_to) else {
-        return Vec::new();
-    };
-    let parents = [&*dir.root].into_iter().chain(wals.iter().copied());
-    (parents.map(|parent| parent.join(&name)))
-        .filter(|path| fs.exists(path).unwrap_or(true))
-        .map(|path| path.display().to_string())
-        .collect()
-}
-
-/// Whether any source has an entry from a leader of the cluster that the recovery in `source` created.
-fn has_served(source: &Source, sources: &[Source]) -> bool {
-    source.unserved.as_ref().is_some_and(|recovery| {
-        let is_of_cluster = |it: &&Source| it.is_of(recovery.provenance.cluster_id) == Some(true);
-        let related = sources.iter().filter(is_of_cluster).chain([source]);
-        related
-            .flat_map(Source::ends)
-            .any(|it| it.term > FIRST_TERM)
-    })
-}
-
 impl<'a> Survey<'a> {
     /// Reads every source completely, except for an archive's base snapshot.
     pub fn read(request: &'a Request) -> Self {
-        let mut sources = vec![Source::of_member(request)];
-        let is_own_wal = |name: &str| is_same(&request.dir.wal.to_string_lossy(), name);
-        let add = |sources: &mut Vec<Source>, name: &String| {
-            if !is_own_wal(name) && !sources.iter().any(|known| is_same(&known.name, name)) {
-                sources.push(Source::named(request, name));
-            }
-        };
-        let named = request.archive.iter().chain(&request.sources);
-        for name in named.chain(&request.only) {
-            add(&mut sources, name);
-        }
-        let mut moved = moved_files(&request.fs, &request.dir, &[&request.dir.wal]);
-        moved.retain(|_| sources[0].database.is_none());
-        // A copy of a member yields the same sources as the member.
-        let without_database = sources[1..]
-            .iter()
-            .filter(|it| it.database.is_none() && !is_url(&it.name));
-        let copies: Vec<_> = without_database.map(|it| Path::new(&it.name)).collect();
-        let of_copy = |root: &&Path| moved_files(&request.fs, &DataDir::new(root, None), &copies);
-        let copied: Vec<_> = copies.iter().flat_map(of_copy).collect();
-        for name in moved.iter().chain(&copied) {
-            add(&mut sources, name);
-        }
-        // Naming a follower's directory names the files that were moved within it.
-        let is_moved_from = |name: &str, parent: &str| {
-            let is_moved = moved.iter().chain(&copied).any(|it| is_same(it, name));
-            is_moved && is_same(&parent_dir(name.as_ref()).to_string_lossy(), parent)
-        };
-        for (at, source) in sources.iter_mut().enumerate() {
-            if source.is_unrecognized && copied.iter().any(|it| is_moved_from(it, &source.name)) {
-                *source = Source::empty(source.name.clone());
-            }
-            source.is_own = at == 0 || moved.iter().any(|name| is_same(&source.name, name));
-            let is_named = |name: &String| {
-                is_same(&source.name, name)
-                    || is_moved_from(&source.name, name)
-                    || at == 0 && is_own_wal(name)
-            };
-            source.is_allowed = if request.only.is_empty() {
-                !request.wants_archive() || is_url(&source.name)
-            } else {
-                request.only.iter().any(is_named)
-            };
-        }
-        for at in 0..sources.len() {
-            if has_served(&sources[at], &sources) {
-                sources[at].unserved = None;
-            }
-        }
+        let mut sources = gather::sources(request);
         let candidates = candidate::form(request, &mut sources);
         Self {
             request,
@@ -215,147 +130,6 @@ impl<'a> Survey<'a> {
             entry: ends.max().unwrap_or_default(),
             revision: revisions.max().unwrap_or(0),
         }
-    }
-
-    /// Returns the reason for the operator if no data can be chosen.
-    pub fn choose(&self) -> Result<Chosen<'_>, String> {
-        let (request, sources) = (self.request, &self.sources[..]);
-        let mut allowed = sources.iter().filter(|source| source.is_allowed).peekable();
-        if request.wants_archive()
-            && (allowed.peek().is_none() || allowed.any(|it| !is_url(&it.name)))
-        {
-            return Err("--to-time, --to-revision and --timeline need an archive as the only source. To return to a snapshot, pass --use FILE".to_owned());
-        }
-        if let Some(source) = sources.iter().find(|it| it.is_allowed && it.is_unreadable) {
-            return Err(format!(
-                "failed to read {}, which may have the latest writes. Fix the cause, or go without it: pass --use SOURCE for each of the others",
-                source.name
-            ));
-        }
-        let lacks_wal = |it: &&Candidate| it.wal.is_none() && sources[it.base].lacks_wal;
-        if let Some(candidate) = self
-            .candidates
-            .iter()
-            .find(lacks_wal)
-            .filter(|_| !request.is_deliberate())
-        {
-            let is_stray = |at| self.stray_wals().any(|it| it.base == at);
-            let used = (sources.iter().enumerate())
-                .filter_map(|(at, it)| (!it.is_empty() && !is_stray(at)).then_some(it));
-            return Err(format!(
-                "{} has a database, but no WAL, which would have the latest writes. If a volume is not mounted, mount it. If the WAL is \
-                 elsewhere, add its directory as an argument. To go without it, pass {}",
-                sources[candidate.base].name,
-                shell::flags(used.map(|source| ("use", Some(shell::word(source.name.as_bytes())))))
-            ));
-        }
-        let facts = self.candidates.iter().map(|candidate| Facts {
-            end: self.rank(candidate),
-            is_usable: candidate.method != Method::Unusable,
-            is_superseded: self.is_superseded(candidate.log_cluster_id(sources)),
-            is_doubtful: candidate.doubt.is_some(),
-        });
-        let facts: Vec<_> = facts.collect();
-        let relation =
-            |a: usize, b: usize| self.candidates[a].relation(&self.candidates[b], sources);
-        let name = |at: usize| self.candidates[at].describe(sources);
-        let option = |at: usize| {
-            let names = self.candidates[at]
-                .sources()
-                .map(|at| sources[at].name.as_bytes());
-            shell::flags(names.map(|name| ("use", Some(shell::word(name)))))
-        };
-        match choice::choose(&facts, relation, request.is_deliberate()) {
-            Ok(at) => {
-                let candidate = &self.candidates[at];
-                let mut named = self.stray_wals().filter(|_| !request.only.is_empty());
-                match named.find(|it| it.log_end > candidate.log_end) {
-                    Some(wal) => Err(format!(
-                        "nothing proves that {} continues {}. To go without that WAL, pass {}",
-                        wal.describe(sources),
-                        name(at),
-                        option(at)
-                    )),
-                    None => Ok(Chosen {
-                        survey: self,
-                        candidate,
-                    }),
-                }
-            }
-            Err(Stop::NoData) => Err(
-                "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member that has data, \
-                 or add a snapshot, a copy of a data directory or an archive URL as an argument. `varveutl salvage` creates a snapshot \
-                 from a corrupt database"
-                    .to_owned(),
-            ),
-            Err(Stop::Superseded(at)) => Err(format!(
-                "a later recovery or restore has abandoned the history of {}. To return to it, pass {}",
-                name(at),
-                option(at)
-            )),
-            Err(Stop::Doubtful(at)) => Err(format!(
-                "the latest data is {}, but {}. To accept it, pass {}",
-                name(at),
-                self.candidates[at].doubt.as_deref().unwrap_or_default(),
-                option(at)
-            )),
-            Err(Stop::Conflict(best, other, relation)) => {
-                // A database of etcd 3.4 has no term, so it ranks last although it may be ahead.
-                let (best, other, relation) = match (relation, self.candidates[other].log_end) {
-                    (Relation::Behind, (0, _)) => (other, best, Relation::Unknown),
-                    _ => (best, other, relation),
-                };
-                let (a, b) = (name(best), name(other));
-                let conflict = match relation {
-                    Relation::Unknown => format!("nothing proves that {a} includes {b}"),
-                    _ => format!("{a} and {b} belong to different histories"),
-                };
-                // An option that allows all sources of the latest candidate would stop here again.
-                let [latest, rival] = [best, other].map(|at| self.candidates[at].sources().collect::<Vec<_>>());
-                let is_option = facts[other].is_usable && latest.iter().any(|at| !rival.contains(at));
-                let alternative = if is_option {
-                    format!(", or else {}", option(other))
-                } else {
-                    String::new()
-                };
-                Err(format!("{conflict}. To choose, pass {}{alternative}", option(best)))
-            }
-        }
-    }
-
-    /// The term and the index by which a candidate ranks. They order only one history, so a candidate that is known to be
-    /// earlier by other means ranks last. It still has to be included in the winner, or the operator chooses.
-    fn rank(&self, candidate: &Candidate) -> (u64, u64) {
-        let (sources, served) = (&self.sources, candidate.served(&self.sources));
-        let is_abandoned = |it: &Candidate| self.is_superseded(it.served(sources).cluster_id);
-        let is_later = |other: &Candidate| {
-            other.doubt.is_none()
-                && !is_abandoned(other)
-                && served.is_before(&other.served(sources))
-        };
-        if is_abandoned(candidate) && candidate.is_unserved(sources)
-            || self.candidates.iter().any(is_later)
-        {
-            (0, 0)
-        } else {
-            served.end
-        }
-    }
-
-    /// The WAL directories that continue no database.
-    fn stray_wals(&self) -> impl Iterator<Item = &Candidate> {
-        let is_stray =
-            |it: &&Candidate| it.method == Method::Unusable && self.sources[it.base].is_wal_dir;
-        self.candidates.iter().filter(is_stray)
-    }
-
-    /// Whether an archive shows that a restore has replaced the cluster.
-    fn is_superseded(&self, cluster_id: Option<u64>) -> bool {
-        let archives = || self.sources.iter().filter_map(|it| it.histories.as_ref());
-        cluster_id.is_some_and(|id| {
-            archives().any(|it| it.superseded.contains(&id))
-                && !archives().any(|it| it.current.contains(&id))
-        })
     }
 
     /// No source has a higher revision. Each entry creates at most one.
@@ -459,6 +233,15 @@ impl Chosen<'_> {
                 ));
             }
         }
+        // `--use` accepts these, but the operator may have passed it for another reason.
+        notes.extend(
+            candidate
+                .doubt
+                .iter()
+                .map(|doubt| format!("Warning: {doubt}.")),
+        );
+        let without_wal = (self.survey.candidates.iter()).filter_map(|it| it.missing_wal(sources));
+        notes.extend(without_wal.map(|text| format!("Warning: {text}.")));
         if candidate.method == Method::Member {
             notes.extend(
                 self.base()

@@ -59,12 +59,9 @@ fn planned_end(plan: &str) -> Option<Position> {
     number_after(line, "(term ", 10).zip(number_after(line, ", index ", 10))
 }
 
-/// The sources after `--use` in the first option that a stop offers. `given` are the others besides the archive.
-fn offered(output: &str, given: &[String]) -> Option<Vec<String>> {
+/// The sources after `--use` in the first option that a stop offers.
+fn offered(output: &str) -> Option<Vec<String>> {
     let offer = output.lines().next_back()?.rsplit_once(" pass --use")?.1;
-    if offer == " SOURCE for each of the others" {
-        return Some(given.to_vec());
-    }
     let words = shlex::split(&offer.split(", or else").next()?.replace("--use=", "--use "))?;
     let names = words.iter().filter(|word| *word != "--use");
     Some(
@@ -189,7 +186,6 @@ impl<'a> Operator<'a> {
         );
         let mut args: Vec<_> = visible.iter().map(|(name, _)| name.clone()).collect();
         visible.extend(mine.iter().map(|it| (own.clone(), &it.2)));
-        let given = [&args[..], std::slice::from_ref(&own)].concat();
         visible.extend(
             cluster
                 .archive
@@ -205,7 +201,7 @@ impl<'a> Operator<'a> {
         let (mut status, mut output) = print_plan(cluster, at, &args)?;
         // An unreadable archive can hide a second reason to stop.
         for _ in 0..2 {
-            let Some(used) = offered(&output, &given).filter(|_| status.code() == Some(1)) else {
+            let Some(used) = offered(&output).filter(|_| status.code() == Some(1)) else {
                 break;
             };
             self.tally.choices += 1;
@@ -218,7 +214,9 @@ impl<'a> Operator<'a> {
             let args: Vec<_> = args.iter().cloned().chain(use_flags(&used)).collect();
             (status, output) = print_plan(cluster, at, &args)?;
         }
-        if status.code() == Some(1) && output.contains("no source has usable data") {
+        let lacks_data =
+            ["no source has usable data", "name another source"].map(|it| output.contains(it));
+        if status.code() == Some(1) && lacks_data.contains(&true) {
             return Ok(None);
         }
         Check::Procedure.require(

@@ -34,14 +34,6 @@ pub(super) struct Served {
     pub(super) max_revision: i64,
 }
 
-impl Served {
-    /// Whether `other` has applied a revision that this cannot have. Unlike terms and indexes, revisions keep rising across
-    /// recoveries. Within one history, this agrees with Raft's order.
-    pub(super) const fn is_before(&self, other: &Self) -> bool {
-        self.min_revision > 0 && self.max_revision < other.min_revision
-    }
-}
-
 /// A state that a recovery could create. Sources are identified by their positions.
 #[derive(Debug)]
 pub(super) struct Candidate {
@@ -194,6 +186,17 @@ impl Candidate {
     pub(super) fn sources(&self) -> impl Iterator<Item = usize> + use<> {
         let (base, wal) = (self.base, self.wal);
         [base].into_iter().chain(wal.filter(|wal| *wal != base))
+    }
+
+    /// Says so if it is a member's database, and no source has the WAL.
+    pub(super) fn missing_wal(&self, sources: &[Source]) -> Option<String> {
+        let base = &sources[self.base];
+        (self.wal.is_none() && base.lacks_wal).then(|| {
+            format!(
+                "{} has a database, but no WAL, which would have the latest writes",
+                base.name
+            )
+        })
     }
 
     pub(super) fn is_unserved(&self, sources: &[Source]) -> bool {

@@ -4,15 +4,41 @@
 //! others have. That holds only within one history, so the winner must also be proven to include them.
 
 #[derive(Clone, Copy, Debug)]
+#[expect(
+    clippy::struct_excessive_bools,
+    reason = "the tests enumerate these independent facts"
+)]
 pub(super) struct Facts {
-    /// The term and the index of the last entry.
+    /// The term and the index of the last entry, in the last cluster that served it.
     pub(super) end: (u64, u64),
+    /// The bounds of its last revision there. The lower one is 0 if it is unknown.
+    pub(super) revisions: (i64, i64),
     /// False for a WAL that continues no database. It can only show a fork.
     pub(super) is_usable: bool,
-    /// Whether a later restore has abandoned its history.
+    /// Whether a later restore has replaced the cluster of its own log.
     pub(super) is_superseded: bool,
+    /// The same for the last cluster that served it, which differs only if it is unserved.
+    pub(super) is_abandoned: bool,
+    /// Whether it is a recovery that has never had a leader.
+    pub(super) is_unserved: bool,
     /// Whether it may not be the state that its log produced.
     pub(super) is_doubtful: bool,
+}
+
+impl Facts {
+    /// Terms and indexes order only one history, so a candidate that is known to be earlier by other means ranks last. It
+    /// still has to be included in the winner, or the operator chooses.
+    fn rank(&self, all: &[Self]) -> (u64, u64) {
+        // Revisions keep rising across recoveries. Within one history, they agree with Raft's order.
+        let (min, max) = self.revisions;
+        let is_later =
+            |it: &Self| !it.is_doubtful && !it.is_abandoned && min > 0 && max < it.revisions.0;
+        if self.is_abandoned && self.is_unserved || all.iter().any(is_later) {
+            (0, 0)
+        } else {
+            self.end
+        }
+    }
 }
 
 /// How one candidate relates to the committed entries of another.
@@ -44,11 +70,15 @@ pub(super) fn choose(
     let all = || candidates.iter().enumerate();
     let current = || all().filter(|(_, it)| is_deliberate || !it.is_superseded);
     let usable = current().filter(|(_, it)| it.is_usable);
-    let Some((best, facts)) = usable.rev().max_by_key(|(_, it)| (it.end, !it.is_doubtful)) else {
+    let order = |it: &Facts| (it.rank(candidates), !it.is_doubtful);
+    let Some((best, facts)) = usable.rev().max_by_key(|(_, it)| order(it)) else {
         let abandoned = all().find(|(_, it)| it.is_usable);
         return Err(abandoned.map_or(Stop::NoData, |(at, _)| Stop::Superseded(at)));
     };
-    for (other, it) in current().filter(|(at, _)| *at != best) {
+    // The operator is offered the first rival, and naming it would accept any doubt about it.
+    let mut rivals: Vec<_> = current().filter(|(at, _)| *at != best).collect();
+    rivals.sort_by_key(|(_, it)| it.is_doubtful);
+    for (other, it) in rivals {
         let relation = relation(best, other);
         let is_conflict = if it.is_usable {
             relation != Relation::Includes
@@ -81,8 +111,11 @@ mod tests {
         let with_flags = |end| {
             (0..8).map(move |bits| Facts {
                 end,
+                revisions: (0, 0),
                 is_usable: bits & 1 != 0,
                 is_superseded: bits & 2 != 0,
+                is_abandoned: bits & 2 != 0,
+                is_unserved: false,
                 is_doubtful: bits & 4 != 0,
             })
         };
@@ -98,6 +131,18 @@ mod tests {
                 && candidates.iter().any(|it| it.is_usable && counts(it))
                 && (is_deliberate || candidates.iter().all(|it| !it.is_doubtful));
             assert!(!is_clear, "it stops without a reason: {}", case());
+            if let Err(Stop::Conflict(best, rival, _)) = result {
+                let is_sound_rival = |(at, it): (usize, &Facts)| {
+                    let conflicts = at != best && relations[at] != Relation::Includes;
+                    conflicts && it.is_usable && counts(it) && !it.is_doubtful
+                };
+                let has_sound_rival = candidates.iter().enumerate().any(is_sound_rival);
+                assert!(
+                    !has_sound_rival || !candidates[rival].is_doubtful,
+                    "{}",
+                    case()
+                );
+            }
             return false;
         };
         let chosen = candidates[best];
@@ -142,5 +187,36 @@ mod tests {
             }
         }
         assert!(chosen > 0);
+    }
+
+    #[test]
+    fn a_longer_log_loses_only_to_proof_that_it_is_earlier() {
+        let sound = all_facts()[1];
+        let bounds = [(0, 5), (5, 5), (5, 9), (9, 9), (10, 12)];
+        let variants = |end| {
+            let with_flags = move |revisions| {
+                (0..8).map(move |bits| Facts {
+                    end,
+                    revisions,
+                    is_abandoned: bits & 1 != 0,
+                    is_unserved: bits & 2 != 0,
+                    is_doubtful: bits & 4 != 0,
+                    ..sound
+                })
+            };
+            bounds.into_iter().flat_map(with_flags)
+        };
+        let mut upsets = 0;
+        for long in variants((3, 30)) {
+            for short in variants((2, 10)).filter(|it| !(it.is_abandoned && it.is_unserved)) {
+                let chosen = choose(&[long, short], |_, _| Relation::Includes, true);
+                let is_known = long.revisions.0 > 0 && !short.is_doubtful && !short.is_abandoned;
+                let is_earlier = is_known && long.revisions.1 < short.revisions.0
+                    || long.is_abandoned && long.is_unserved;
+                assert_eq!(chosen, Ok(usize::from(is_earlier)), "{long:?} {short:?}");
+                upsets += usize::from(is_earlier);
+            }
+        }
+        assert!(upsets > 0);
     }
 }

@@ -7,7 +7,7 @@ use varve_raftnode::membership::{Cluster, Member};
 use varve_vfs::DynFs;
 
 use crate::layout::DataDir;
-use crate::side_file::SideFile;
+use crate::side_file::{Contents, SideFile};
 
 /// The part that the recovered member reports, so that the others can tell what joining it loses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,14 +43,14 @@ pub(super) struct Recovery {
 impl Provenance {
     /// Returns `None` unless `varve recover` created the cluster `cluster_id` in this directory.
     pub fn read(fs: &DynFs, dir: &DataDir, cluster_id: u64) -> Option<Self> {
-        let found = Recovery::read(fs, dir)?.provenance;
+        let found = Recovery::read(fs, dir).found()?.provenance;
         (found.cluster_id == cluster_id).then_some(found)
     }
 }
 
 impl Recovery {
-    pub(super) fn read(fs: &DynFs, dir: &DataDir) -> Option<Self> {
-        SideFile::PROVENANCE.read(fs, dir).ok()?.found()
+    pub(super) fn read(fs: &DynFs, dir: &DataDir) -> Contents<Self> {
+        SideFile::PROVENANCE.read(fs, dir).unwrap_or(Contents::Lost)
     }
 }
 

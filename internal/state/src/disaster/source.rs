@@ -36,10 +36,13 @@ use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
 use crate::replay::{Log, Role, Scratch, Segments, Stored};
+use crate::side_file::Contents;
 
 type Failure = Box<dyn Error>;
 
 const EMPTY: &str = "empty";
+const LOST_RECORD: &str = "member/recovered is unreadable. If the last recovery has never served, the position above \
+    says nothing about its data";
 
 #[derive(Debug, Default)]
 pub struct Source {
@@ -277,8 +280,12 @@ impl Source {
         }
         self.is_wal_dir = !has_snap;
         if let Some(database) = &self.database {
+            let record = Recovery::read(fs, dir);
+            if matches!(record, Contents::Lost) {
+                self.findings.push(LOST_RECORD.to_owned());
+            }
             let is_own = |it: &Recovery| self.is_of(it.provenance.cluster_id) != Some(false);
-            self.unserved = Recovery::read(fs, dir).filter(is_own);
+            self.unserved = record.found().filter(is_own);
             if let Some(recovery) = &self.unserved {
                 self.is_initial = database.position.term == FIRST_TERM;
                 self.cluster_id = Some(recovery.provenance.cluster_id);

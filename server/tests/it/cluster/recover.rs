@@ -372,10 +372,14 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
     let hidden = dir.path().join("unmounted");
     std::fs::rename(snap(&group), &hidden).unwrap();
     refuses(&group, 0, &[], "may only be unmounted");
+    // A stop for another reason can lead to this flag too.
+    let own = ["--use", text(&group.seats[0].data_dir)];
+    assert!(plan(&group, 0, &own, 0).contains("may only be unmounted"));
     std::fs::rename(&hidden, snap(&group)).unwrap();
 
     std::fs::rename(&wal, &hidden).unwrap();
     refuses(&group, 0, &[], "has a database, but no WAL");
+    assert!(plan(&group, 0, &own, 0).contains("has a database, but no WAL"));
     std::fs::rename(&hidden, &wal).unwrap();
     let part = snap(&group);
     assert!(
@@ -416,7 +420,13 @@ fn a_fork_or_an_unreadable_source_is_left_to_the_operator() {
     group.seats[0].stop();
     group.seats[0].data_dir = own;
     refuses(&group, 0, &["fork"], "belong to different histories");
-    refuses(&group, 0, &["missing.db"], "failed to read");
+    let stopped = refuses(&group, 0, &["missing.db"], "failed to read");
+    let (_, flags) = stopped.split_once("To go without it, pass --use").unwrap();
+    assert!(
+        flags.contains("$(m0)") && !flags.contains("missing.db"),
+        "{flags}"
+    );
+    refuses(&group, 0, &["--use=missing.db"], "name another source");
     refuses(
         &group,
         0,

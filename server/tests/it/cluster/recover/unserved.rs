@@ -41,6 +41,8 @@ fn later_data_does_not_replace_the_operators_choice() {
     stop_all(&mut group);
     apply(&plan(&group, 0, &["--to-revision", &revision], 0), 0);
     refuses(&group, 0, &[], "which has never served");
+    std::fs::write(group.seats[0].data_dir.join("member/recovered"), "{").unwrap();
+    refuses(&group, 0, &[], "member/recovered is unreadable");
 }
 
 #[test]

@@ -1,0 +1,155 @@
+//! Passes a survey to `choice`, and turns each stop into a reason with the flags that override it.
+use super::candidate::{Candidate, Method};
+use super::choice::{self, Facts, Relation, Stop};
+use super::{Chosen, Survey, is_url};
+use crate::directory::shell;
+
+const NO_DATA: &str = "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member \
+    that has data, or add a snapshot, a copy of a data directory or an archive URL as an argument. `varveutl salvage` creates a \
+    snapshot from a corrupt database";
+
+impl Survey<'_> {
+    /// Returns the reason for the operator if no data can be chosen.
+    pub fn choose(&self) -> Result<Chosen<'_>, String> {
+        self.check_sources()?;
+        let (candidates, sources) = (&self.candidates, &self.sources);
+        let facts: Vec<_> = candidates.iter().map(|it| self.facts(it)).collect();
+        let relation = |a: usize, b: usize| candidates[a].relation(&candidates[b], sources);
+        let chosen = choice::choose(&facts, relation, self.is_deliberate());
+        let candidate = &candidates[chosen.map_err(|stop| self.explain(stop))?];
+        let mut named = self.stray_wals().filter(|_| !self.request.only.is_empty());
+        match named.find(|it| it.log_end > candidate.log_end) {
+            Some(wal) => Err(format!(
+                "nothing proves that {} continues {}. To go without that WAL, pass {}",
+                wal.describe(sources),
+                candidate.describe(sources),
+                self.use_flags(candidate.sources())
+            )),
+            None => Ok(Chosen {
+                survey: self,
+                candidate,
+            }),
+        }
+    }
+
+    /// Fails if the candidates may not cover all the data that the operator expects to be compared.
+    fn check_sources(&self) -> Result<(), String> {
+        let (request, sources) = (self.request, &self.sources);
+        let mut allowed = sources.iter().filter(|source| source.is_allowed).peekable();
+        if request.wants_archive()
+            && (allowed.peek().is_none() || allowed.any(|it| !is_url(&it.name)))
+        {
+            return Err("--to-time, --to-revision and --timeline need an archive as the only source. To return to a snapshot, pass --use FILE".to_owned());
+        }
+        if let Some(source) = sources.iter().find(|it| it.is_allowed && it.is_unreadable) {
+            let others = self.use_flags(self.readable_sources());
+            let alternative = match &*others {
+                "" => ", or name another source with --use SOURCE".to_owned(),
+                _ if request.only.is_empty() => format!(". To go without it, pass {others}"),
+                _ => format!(". To go without it, replace your --use flags with {others}"),
+            };
+            return Err(format!(
+                "failed to read {}, which may have the latest writes. Fix the cause{alternative}",
+                source.name
+            ));
+        }
+        match self
+            .candidates
+            .iter()
+            .find_map(|it| it.missing_wal(sources))
+        {
+            Some(text) if !request.is_deliberate() => Err(format!(
+                "{text}. If a volume is not mounted, mount it. If the WAL is elsewhere, add its directory as an argument. \
+                 To go without it, pass {}",
+                self.use_flags(self.readable_sources())
+            )),
+            _ => Ok(()),
+        }
+    }
+
+    /// The allowed sources that can supply data.
+    fn readable_sources(&self) -> impl Iterator<Item = usize> {
+        (0..self.sources.len()).filter(|&at| {
+            let (source, is_stray) = (&self.sources[at], self.stray_wals().any(|it| it.base == at));
+            source.is_allowed && !source.is_unreadable && !source.is_empty() && !is_stray
+        })
+    }
+
+    fn facts(&self, candidate: &Candidate) -> Facts {
+        let served = candidate.served(&self.sources);
+        Facts {
+            end: served.end,
+            revisions: (served.min_revision, served.max_revision),
+            is_usable: candidate.method != Method::Unusable,
+            is_superseded: self.is_superseded(candidate.log_cluster_id(&self.sources)),
+            is_abandoned: self.is_superseded(served.cluster_id),
+            is_unserved: candidate.is_unserved(&self.sources),
+            is_doubtful: candidate.doubt.is_some(),
+        }
+    }
+
+    fn explain(&self, stop: Stop) -> String {
+        let name = |at: usize| self.candidates[at].describe(&self.sources);
+        let option = |at: usize| self.use_flags(self.candidates[at].sources());
+        match stop {
+            Stop::NoData => NO_DATA.to_owned(),
+            Stop::Superseded(at) => format!(
+                "a later recovery or restore has abandoned the history of {}. To return to it, pass {}",
+                name(at),
+                option(at)
+            ),
+            Stop::Doubtful(at) => format!(
+                "the latest data is {}, but {}. To accept it, pass {}",
+                name(at),
+                self.candidates[at].doubt.as_deref().unwrap_or_default(),
+                option(at)
+            ),
+            // A database of etcd 3.4 has no term, so it ranks last although it may be ahead.
+            Stop::Conflict(best, other, Relation::Behind)
+                if self.candidates[other].log_end.0 == 0 =>
+            {
+                self.explain(Stop::Conflict(other, best, Relation::Unknown))
+            }
+            Stop::Conflict(best, other, relation) => {
+                let (a, b) = (name(best), name(other));
+                let conflict = match relation {
+                    Relation::Unknown => format!("nothing proves that {a} includes {b}"),
+                    _ => format!("{a} and {b} belong to different histories"),
+                };
+                // An option that allows all sources of the latest candidate would stop here again.
+                let (latest, rival) = (&self.candidates[best], &self.candidates[other]);
+                let is_option = rival.method != Method::Unusable
+                    && latest
+                        .sources()
+                        .any(|at| rival.sources().all(|it| it != at));
+                let alternative = if is_option {
+                    format!(", or else {}", option(other))
+                } else {
+                    String::new()
+                };
+                format!("{conflict}. To choose, pass {}{alternative}", option(best))
+            }
+        }
+    }
+
+    fn use_flags(&self, sources: impl Iterator<Item = usize>) -> String {
+        let names = sources.map(|at| shell::word(self.sources[at].name.as_bytes()));
+        shell::flags(names.map(|name| ("use", Some(name))))
+    }
+
+    /// The WAL directories that continue no database.
+    fn stray_wals(&self) -> impl Iterator<Item = &Candidate> {
+        let is_stray =
+            |it: &&Candidate| it.method == Method::Unusable && self.sources[it.base].is_wal_dir;
+        self.candidates.iter().filter(is_stray)
+    }
+
+    /// Whether an archive shows that a restore has replaced the cluster.
+    fn is_superseded(&self, cluster_id: Option<u64>) -> bool {
+        let archives = || self.sources.iter().filter_map(|it| it.histories.as_ref());
+        cluster_id.is_some_and(|id| {
+            archives().any(|it| it.superseded.contains(&id))
+                && !archives().any(|it| it.current.contains(&id))
+        })
+    }
+}
