@@ -87,7 +87,7 @@ impl Filter {
         if !self.is_set() {
             return Ok(true);
         }
-        let Some(path) = self.path(key) else {
+        let Some(path) = self.path(key).filter(|path| !path.may_be_shifted(value)) else {
             // A key without a slash, such as `compact_rev_key`, is no resource under any prefix.
             let is_other_data =
                 !key.contains(&b'/') || value.is_some_and(|value| identify(value).is_none());
@@ -197,22 +197,37 @@ impl Filter {
         segments.next_if_eq(&"services");
         let group = segments.next_if(|segment| segment.contains('.'));
         let directory = segments.next()?;
-        let renamed = RENAMED
-            .iter()
-            .find(|(name, _)| group.is_none() && *name == directory);
         let namespace = match (segments.next()?, segments.next(), segments.next()) {
             (name, None, _) if group.is_none() && directory == "namespaces" => Some(name),
             (_, None, _) => None,
             (namespace, _, None) => Some(namespace),
             _ => return None,
         };
-        let resource = renamed.map_or(directory, |(_, resource)| resource);
+        let resource = group.map_or_else(|| resource_in(directory), |_| directory);
         Some(Path {
             group,
             resource,
             namespace,
         })
     }
+}
+
+impl Path<'_> {
+    /// Under too short a prefix, `registry/namespaces/shop` looks like an object of `registry` in a namespace.
+    fn may_be_shifted(&self, value: Option<&[u8]>) -> bool {
+        let is_resource = |name: &str| is_built_in(resource_in(name), None);
+        let header = || value.and_then(identify)?.ok();
+        self.group.is_none()
+            && !is_resource(self.resource)
+            && self.namespace.is_some_and(is_resource)
+            && header().is_none_or(|it| plural(&it.kind.to_ascii_lowercase()) != self.resource)
+    }
+}
+
+/// The resource in a directory that has no group.
+fn resource_in(directory: &str) -> &str {
+    let renamed = RENAMED.iter().find(|(name, _)| *name == directory);
+    renamed.map_or(directory, |(_, resource)| resource)
 }
 
 impl Wanted {

@@ -418,6 +418,24 @@ fn a_filter_decides_by_the_key_where_it_can() {
 }
 
 #[test]
+fn too_short_a_prefix_hides_no_cluster_scoped_object() {
+    let route = br#"{"apiVersion":"x.io/v1","kind":"Route","metadata":{"uid":"1"}}"#;
+    let namespace = br#"{"apiVersion":"v1","kind":"Namespace","metadata":{"uid":"1"}}"#;
+    let undecided = Err(Undecided::Prefix);
+    for (key, value, expected) in [
+        ("/registry/namespaces/shop", Some(&namespace[..]), undecided),
+        ("/registry/namespaces/shop", None, undecided),
+        ("/registry/minions/a", Some(ENCRYPTED), undecided),
+        ("/routes/shop/a", None, Ok(true)),
+        ("/routes/events/a", Some(route), Ok(false)),
+        ("/pods/events/a", None, Ok(false)),
+    ] {
+        let decided = Filter::new(b"/", &[], Some("shop")).decide(key.as_bytes(), value);
+        assert_eq!(decided, expected, "{key}");
+    }
+}
+
+#[test]
 fn a_kind_that_names_nothing_is_reported() {
     let mouse = br#"{"apiVersion":"x.io/v1","kind":"Mouse","metadata":{"uid":"1"}}"#;
     for (kind, is_known) in [
