@@ -24,8 +24,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use varve_backend::bbolt::{ELEMENT_LEN, META_LEN, Meta};
 use varve_backend::{
-    Batch, Checkpoint, Engine, Error, ErrorKind, Export, Hint, IndexAccess, IndexFile, Reclaimed,
-    Result, ScrubPosition, Sizes, Snapshot,
+    Batch, Checkpoint, Engine, Erasure, Error, ErrorKind, Export, Hint, IndexAccess, IndexFile,
+    Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, File, HintFile, Map, RealFs, open_hint, replace_hint};
 
@@ -419,13 +419,20 @@ impl Engine for BtreeEngine {
         self.reclaim_space(max_wait, refresh)
     }
 
+    fn erase(
+        &self,
+        max_wait: Duration,
+        refresh: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<Erasure> {
+        self.erase_deleted(max_wait, refresh)
+    }
+
     fn erase_with(
         &self,
         max_wait: Duration,
         refresh: &mut dyn FnMut() -> Result<()>,
     ) -> Result<()> {
-        self.reclaim_space(max_wait, refresh)?;
-        self.erase_free_pages()
+        self.erase(max_wait, refresh).map(drop)
     }
 
     fn reclaimable_bytes(&self) -> u64 {

@@ -13,8 +13,8 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use varve_backend::{
-    Batch, Checkpoint, Engine, ErrorKind, Export, Hint, ImageExport, IndexAccess, IndexFile,
-    Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
+    Batch, Checkpoint, Engine, Erasure, ErrorKind, Export, Hint, ImageExport, IndexAccess,
+    IndexFile, Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
 };
 use varve_vfs::{DynFs, RealFs, open_hint, remove_hint, replace_hint};
 
@@ -39,6 +39,7 @@ use snapshot::LsmSnapshot;
 
 /// How often a waiting commit checks whether another thread has flushed the memtable.
 const FLUSH_POLL: Duration = Duration::from_millis(2);
+const READER_POLL: Duration = Duration::from_millis(5);
 
 /// Replaces the caller's snapshot, which would otherwise keep every rewritten file on the disk.
 type Refresh<'a> = &'a mut dyn FnMut() -> Result<()>;
@@ -414,11 +415,27 @@ impl Engine for LsmEngine {
     }
 
     /// Rewrites every file. Even one without dead records can have a dictionary that was trained on another file's.
-    fn erase_with(&self, _: Duration, refresh: Refresh<'_>) -> Result<()> {
+    fn erase(&self, max_wait: Duration, refresh: Refresh<'_>) -> Result<Erasure> {
         let store = &*self.store;
         self.rewrite_in_groups(true, refresh)?;
         let hint = store.dir.join(HINT);
-        remove_hint(&*store.fs, &hint).map_err(|e| varve_backend::Error::io("remove", hint, e))
+        remove_hint(&*store.fs, &hint).map_err(|e| varve_backend::Error::io("remove", hint, e))?;
+        // A removed file stays on the disk while a snapshot has it open.
+        let mut waited = Duration::ZERO;
+        loop {
+            refresh()?;
+            if store.pinned_bytes() == 0 {
+                return Ok(Erasure::Complete);
+            } else if waited >= max_wait {
+                return Ok(Erasure::Pinned);
+            }
+            std::thread::sleep(READER_POLL);
+            waited += READER_POLL;
+        }
+    }
+
+    fn erase_with(&self, max_wait: Duration, refresh: Refresh<'_>) -> Result<()> {
+        self.erase(max_wait, refresh).map(drop)
     }
 
     fn compress(&self) -> Result<u64> {

@@ -57,6 +57,7 @@ use bytes::Bytes;
 
 use crate::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
 
+mod files;
 mod guarantees;
 mod stamps;
 
@@ -84,6 +85,16 @@ pub trait TestBed {
     fn copy(&mut self, _engine: &Arc<dyn Engine>) -> Option<Arc<dyn Engine>> {
         None
     }
+
+    /// The contents of all of the store's files, in any order. Without them, the suite cannot check an engine's claim to
+    /// have erased deleted values.
+    fn stored_bytes(&mut self) -> Option<Vec<u8>> {
+        None
+    }
+
+    /// Makes one write or sync fail, after `skipped` more have succeeded, unless power is lost first. As on Linux, what a
+    /// failed sync covers stays readable, but is not durable. The default does nothing.
+    fn break_operation(&mut self, _skipped: u64) {}
 }
 
 /// One guarantee: its name and its test.

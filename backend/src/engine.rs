@@ -61,10 +61,26 @@ pub struct Checkpoint {
     pub shared_bytes: u64,
 }
 
+/// The result of [`Engine::erase`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+#[must_use = "deleted values may remain"]
+pub enum Erasure {
+    /// No file has a value that was deleted or replaced before the call.
+    Complete,
+    /// An open snapshot may keep some. A call after its end removes them.
+    Pinned,
+    /// The engine can only reclaim space, so deleted values may remain.
+    Unsupported,
+}
+
 /// An iterator over the blocks of a hint; see [`Engine::hint`]. It ends after an error.
 pub type Hint = Box<dyn Iterator<Item = std::io::Result<Vec<u8>>> + Send>;
 
 /// A storage engine: named buckets of ordered byte keys, with atomic, durable commits.
+///
+/// Five methods are required. The crate's documentation lists what an engine lacks without each of the others. An engine
+/// that wraps another one gets them all from [`inner`](Self::inner).
 ///
 /// ```
 /// # use varve_backend::{Batch, Bucket, MemoryEngine};
@@ -110,6 +126,14 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// writers.
     fn reclaim(&self) -> Result<Reclaimed>;
 
+    /// The engine that this one wraps. Every optional method that is not overridden then calls that engine's, including
+    /// those of later releases.
+    ///
+    /// They work on the stored bytes, so a wrapper that transforms keys or values must not set this.
+    fn inner(&self) -> Option<&dyn Engine> {
+        None
+    }
+
     /// Like [`reclaim`](Self::reclaim), for a caller that keeps a snapshot open.
     ///
     /// Between its steps, and while it holds no lock, the engine calls `refresh`, which replaces the caller's snapshot by
@@ -117,9 +141,12 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// alternates `reclaim` and `refresh` until the store stops shrinking, and does not wait.
     fn reclaim_with(
         &self,
-        _max_wait: Duration,
+        max_wait: Duration,
         refresh: &mut dyn FnMut() -> Result<()>,
     ) -> Result<Reclaimed> {
+        if let Some(inner) = self.inner() {
+            return inner.reclaim_with(max_wait, refresh);
+        }
         let mut done = self.reclaim()?;
         for _ in 0..MAX_RECLAIM_STEPS {
             refresh()?;
@@ -131,66 +158,85 @@ pub trait Engine: Send + Sync + Debug + 'static {
         Ok(done)
     }
 
-    /// Like [`reclaim_with`](Self::reclaim_with), and durably removes the hint and every deleted value from the files,
-    /// unless a snapshot reads it. The default only reclaims.
-    #[doc(hidden)]
+    /// Like [`reclaim_with`](Self::reclaim_with), and durably removes the hint and every deleted or replaced value from the
+    /// files. The default only reclaims, and returns [`Erasure::Unsupported`].
+    fn erase(
+        &self,
+        max_wait: Duration,
+        refresh: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<Erasure> {
+        match self.inner() {
+            Some(inner) => inner.erase(max_wait, refresh),
+            None => self
+                .erase_with(max_wait, refresh)
+                .map(|()| Erasure::Unsupported),
+        }
+    }
+
+    /// An earlier form of [`erase`](Self::erase), which cannot report its result. Implement that instead.
     fn erase_with(
         &self,
         max_wait: Duration,
         refresh: &mut dyn FnMut() -> Result<()>,
     ) -> Result<()> {
-        self.reclaim_with(max_wait, refresh).map(drop)
+        match self.inner() {
+            Some(inner) => inner.erase(max_wait, refresh).map(drop),
+            None => self.reclaim_with(max_wait, refresh).map(drop),
+        }
     }
 
     /// An estimate of the bytes that [`reclaim`](Self::reclaim) can return once no snapshot reads them. It can exceed the
     /// free space in [`sizes`](Self::sizes), because `reclaim` may also pack the data more densely.
     fn reclaimable_bytes(&self) -> u64 {
-        let sizes = self.sizes();
-        sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
+        let free = || {
+            let sizes = self.sizes();
+            sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
+        };
+        self.inner().map_or_else(free, Engine::reclaimable_bytes)
     }
 
     /// An estimate of the bytes that the last [`reclaim`](Self::reclaim) could not return because of open snapshots.
-    #[doc(hidden)]
     fn pinned_bytes(&self) -> u64 {
-        0
+        self.inner().map_or(0, Engine::pinned_bytes)
     }
 
     /// Why the newest commit was made without storing its checksums, if it was.
-    #[doc(hidden)]
     fn checksum_write_error(&self) -> Option<crate::Error> {
-        None
+        self.inner()?.checksum_write_error()
     }
 
     /// The free disk space that [`reclaim`](Self::reclaim) may need for copies before it frees any. The default is the size
     /// of all live data.
     fn relocation_bytes(&self) -> u64 {
-        self.sizes().in_use_bytes
+        self.inner()
+            .map_or_else(|| self.sizes().in_use_bytes, Engine::relocation_bytes)
     }
 
     /// The space that the engine sets aside for those copies, as a percentage of its live data.
-    #[doc(hidden)]
     fn reserve_percent(&self) -> u64 {
-        0
+        self.inner().map_or(0, Engine::reserve_percent)
     }
 
     /// An estimate of the bytes that a commit copies to delete one row among others that have `row_bytes` of key and
     /// value each. The copies need space until the commit ends, so a caller may spread its deletions over several commits. The
     /// default, for engines that delete without copying, is 0.
-    fn bytes_copied_by_delete(&self, _row_bytes: usize) -> usize {
-        0
+    fn bytes_copied_by_delete(&self, row_bytes: usize) -> usize {
+        self.inner()
+            .map_or(0, |inner| inner.bytes_copied_by_delete(row_bytes))
     }
 
     /// Compresses the data that is still stored uncompressed. Returns the size in use of the commits before this call,
     /// which a server compares with its quota before it raises an alarm. The default compresses nothing.
     fn compress(&self) -> Result<u64> {
-        Ok(self.sizes().in_use_bytes)
+        self.inner()
+            .map_or_else(|| Ok(self.sizes().in_use_bytes), Engine::compress)
     }
 
     /// Returns a bounded amount of space that commits have freed to the file system, and whether there is more.
     ///
     /// [`Backend`](crate::Backend) calls it between commits until it returns `false`. The default does nothing.
     fn trim(&self) -> bool {
-        false
+        self.inner().is_some_and(Engine::trim)
     }
 
     /// Creates a durable copy of the store, as a directory that this engine can open. It includes
@@ -201,64 +247,68 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// files uses hard links where possible, so each checkpoint needs milliseconds and little
     /// space. Other engines copy all data. The default, for engines without files, returns
     /// [`Unsupported`](crate::ErrorKind::Unsupported).
-    fn checkpoint(&self, _to: &Path) -> Result<Checkpoint> {
+    fn checkpoint(&self, to: &Path) -> Result<Checkpoint> {
         let what = "checkpoints";
-        Err(ErrorKind::Unsupported { what }.into())
+        self.inner()
+            .ok_or(ErrorKind::Unsupported { what })?
+            .checkpoint(to)
     }
 
     /// Saves a hint for the next open, replacing the previous one, and returns whether it was
-    /// saved.
+    /// saved. Varve itself does not use hints.
     ///
     /// A hint is a sequence of non-empty blocks that the caller can rebuild from the store, such as
     /// an index, so a failure is harmless. If `blocks` yields an error, the previous hint is kept.
     /// Commits continue meanwhile. An engine may ignore the blocks, as the default does.
-    fn keep_hint(&self, _blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
-        false
+    fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
+        self.inner().is_some_and(|inner| inner.keep_hint(blocks))
     }
 
     /// Returns the most recently saved hint. It is valid only if all of its blocks are read without
     /// error. The caller must check whether it is stale, because this or another program may have
     /// changed the store since.
     fn hint(&self) -> Option<Hint> {
-        None
+        self.inner()?.hint()
     }
 
     /// Opens the file in which `varve-mvcc` keeps its key index. The default has none, so the index stays in memory and each
-    /// open reads all rows. A read-only engine must not create or change a file. An engine that wraps another one should
-    /// forward this call.
-    fn open_index(&self, _access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
-        Err(std::io::ErrorKind::Unsupported.into())
+    /// open reads all rows. A read-only engine must not create or change a file.
+    fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
+        self.inner()
+            .ok_or(std::io::ErrorKind::Unsupported)?
+            .open_index(access)
     }
 
     /// The write-ahead log that `varve-mvcc`'s `Db` has left beside this engine's files, if there is one. It may have
-    /// commits that the engine lacks. An engine that wraps another one must forward this call.
+    /// commits that the engine lacks.
     fn leftover_log(&self) -> Result<Option<PathBuf>> {
-        Ok(None)
+        self.inner().map_or(Ok(None), Engine::leftover_log)
     }
 
-    /// The name by which the engine was opened, if its sidecar files may be beside another hard link. An engine that wraps
-    /// another one should forward this call.
+    /// The name by which the engine was opened, if its sidecar files may be beside another hard link.
     fn separated_name(&self) -> Result<Option<PathBuf>> {
-        Ok(None)
+        self.inner().map_or(Ok(None), Engine::separated_name)
     }
 
     /// Makes the names of a writable engine's files and of their directory durable. A backup, or the removal of a log, may
     /// have been interrupted before its last sync.
-    #[doc(hidden)]
     fn sync_names(&self) -> Result<()> {
-        Ok(())
+        self.inner().map_or(Ok(()), Engine::sync_names)
     }
 
     /// Makes the commit that a writable engine was opened with durable. An earlier handle may have failed to sync it.
-    #[doc(hidden)]
     fn make_durable(&self) -> Result<()> {
-        Ok(())
+        self.inner().map_or(Ok(()), Engine::make_durable)
     }
 
-    /// Called on a clean shutdown, so that the engine can save state that speeds up the next open.
+    /// Called on a clean shutdown, and after a long recovery, so that the engine can save state that speeds up the next open.
     /// The engine stays usable, and the saved state must be harmless after further commits.
     /// Failures are ignored.
-    fn prepare_reopening(&self) {}
+    fn prepare_reopening(&self) {
+        if let Some(inner) = self.inner() {
+            inner.prepare_reopening();
+        }
+    }
 
     /// Reads about `max_bytes` of stored data from the disk, starting at `from`, and verifies its checksums. Returns where
     /// to continue, or `None` at the end. A pass begins at the default position, and ends even if the store keeps growing.
@@ -267,8 +317,9 @@ pub trait Engine: Send + Sync + Debug + 'static {
     /// # Errors
     /// [`ErrorKind::Corrupt`] if the data is missing or does not match its checksum. After [`ErrorKind::Io`], the caller may
     /// try the same position again.
-    fn scrub(&self, _from: ScrubPosition, _max_bytes: u64) -> Result<Option<ScrubPosition>> {
-        Ok(None)
+    fn scrub(&self, from: ScrubPosition, max_bytes: u64) -> Result<Option<ScrubPosition>> {
+        self.inner()
+            .map_or(Ok(None), |inner| inner.scrub(from, max_bytes))
     }
 }
 

@@ -1,35 +1,56 @@
 //! The model engine: ordered maps in memory.
 //!
-//! Tests and examples put it behind [`Backend`](crate::Backend) or compare a real engine with it. A
-//! commit copies the buckets it touches, so that snapshots are whole by construction; "durable" means
-//! "in this process".
-//!
-//! # Not here
-//! Speed: a commit costs time in the size of the touched buckets.
+//! `Db::in_memory` runs on it, and tests compare real engines with it. The maps are persistent, so a commit copies only
+//! the paths to its keys, and snapshots share the rest. "Durable" means "in this process".
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
+use rpds::RedBlackTreeMapSync;
 
 use crate::{
-    Batch, Bucket, Direction, Engine, Error, ErrorKind, Export, Hint, KeyRange, Op, Reclaimed,
+    Batch, Bucket, Direction, Engine, Erasure, Error, ErrorKind, Export, Hint, KeyRange, Reclaimed,
     Result, Scan, Sizes, Snapshot, Stamp,
 };
 
 #[cfg(test)]
 mod tests;
 
-type Pairs = BTreeMap<Bytes, Bytes>;
+#[derive(Clone, Debug, Default)]
+struct Pairs {
+    map: RedBlackTreeMapSync<Bytes, Bytes>,
+    /// The size of all keys and values.
+    bytes: usize,
+}
+
+impl Pairs {
+    fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
+        let old = self.map.get(key).map(|old| key.len() + old.len());
+        self.bytes -= old.unwrap_or(0);
+        match value {
+            // A slice of the batch would keep all of its buffer, including the rows that are deleted later.
+            Some(value) => {
+                let mut value = Bytes::from([key, value].concat());
+                self.bytes += value.len();
+                self.map.insert_mut(value.split_to(key.len()), value);
+            }
+            None if old.is_some() => _ = self.map.remove_mut(key),
+            None => {}
+        }
+    }
+}
 
 #[derive(Clone, Debug, Default)]
 struct Root {
-    buckets: BTreeMap<Bytes, Arc<Pairs>>,
+    buckets: BTreeMap<Bytes, Pairs>,
     stamp: Option<Stamp>,
 }
 
-/// An in-memory engine built on `BTreeMap`, for tests and temporary data. It is the reference model
+/// An in-memory engine for tests and temporary data. It is the reference model
 /// for other engines.
 ///
 /// ```
@@ -109,7 +130,9 @@ impl Engine for MemoryEngine {
                 root.buckets.entry(name.clone()).or_default();
             }
             if let Some(pairs) = root.buckets.get_mut(&name) {
-                apply(Arc::make_mut(pairs), batch, bucket);
+                for (key, value) in batch.rows(bucket) {
+                    pairs.apply(key, value);
+                }
             }
         }
         *self.root.write() = Arc::new(root);
@@ -118,12 +141,7 @@ impl Engine for MemoryEngine {
 
     fn sizes(&self) -> Sizes {
         let root = Arc::clone(&self.root.read());
-        let bytes: usize = root
-            .buckets
-            .values()
-            .flat_map(|pairs| pairs.iter())
-            .map(|(k, v)| k.len() + v.len())
-            .sum();
+        let bytes: usize = root.buckets.values().map(|pairs| pairs.bytes).sum();
         Sizes {
             total_bytes: bytes as u64,
             in_use_bytes: bytes as u64,
@@ -143,6 +161,12 @@ impl Engine for MemoryEngine {
         })
     }
 
+    /// It has no files.
+    fn erase(&self, _: Duration, _: &mut dyn FnMut() -> Result<()>) -> Result<Erasure> {
+        self.writer.lock().hint = None;
+        Ok(Erasure::Complete)
+    }
+
     fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
         let blocks = blocks.collect::<std::io::Result<_>>().ok();
         let is_kept = blocks.is_some();
@@ -155,19 +179,6 @@ impl Engine for MemoryEngine {
     fn hint(&self) -> Option<Hint> {
         let blocks = self.writer.lock().hint.clone()?;
         Some(Box::new(blocks.into_iter().map(Ok)))
-    }
-}
-
-fn apply(pairs: &mut Pairs, batch: &Batch, bucket: Bucket) {
-    for (key, op) in batch.ops(bucket) {
-        match op {
-            Op::Put(value) => {
-                pairs.insert(key.clone(), value.clone());
-            }
-            Op::Delete => {
-                pairs.remove(key);
-            }
-        }
     }
 }
 
@@ -205,7 +216,7 @@ impl Snapshot for MemorySnapshot {
             .root
             .buckets
             .get(bucket.as_bytes())
-            .and_then(|pairs| pairs.get(key))
+            .and_then(|pairs| pairs.map.get(key))
             .cloned())
     }
 
@@ -220,11 +231,10 @@ impl Snapshot for MemorySnapshot {
                 pairs: std::iter::empty(),
             }));
         };
-        let bounds = (
-            std::ops::Bound::Included(&range.start[..]),
-            range.end_bound(),
-        );
-        let pairs = pairs.range::<[u8], _>(bounds);
+        let end = range.end_bound().map(Bytes::copy_from_slice);
+        let pairs = pairs
+            .map
+            .range::<Bytes, _>((Bound::Included(range.start.clone()), end));
         Ok(match direction {
             Direction::Forward => Box::new(MemoryScan { pairs }),
             Direction::Backward => Box::new(MemoryScan { pairs: pairs.rev() }),

@@ -3,9 +3,10 @@
 //! # Failure model
 //! A step writes only to pages that the next commit could write to, so a crash is like one during that commit.
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use parking_lot::MutexGuard;
-use varve_backend::{Error, Result};
+use varve_backend::{Erasure, Error, Result};
 
 use super::{BtreeEngine, Writer};
 use crate::files::Sidecar;
@@ -13,7 +14,28 @@ use crate::files::Sidecar;
 const STEP_PAGES: usize = 256;
 
 impl BtreeEngine {
-    pub(super) fn erase_free_pages(&self) -> Result<()> {
+    pub(super) fn erase_deleted(
+        &self,
+        max_wait: Duration,
+        refresh: &mut dyn FnMut() -> Result<()>,
+    ) -> Result<Erasure> {
+        let txid = self.registry.newest().meta.txid;
+        self.reclaim_space(max_wait, refresh)?;
+        // Only the reader of an earlier commit can keep a page that was freed before this call.
+        let is_pinned = self
+            .registry
+            .open()
+            .first()
+            .is_some_and(|oldest| *oldest < txid);
+        self.erase_free_pages()?;
+        Ok(if is_pinned {
+            Erasure::Pinned
+        } else {
+            Erasure::Complete
+        })
+    }
+
+    fn erase_free_pages(&self) -> Result<()> {
         // The older meta page must not be left with a tree of zeros.
         self.mirror_meta()?;
         let end = self.file_pages();

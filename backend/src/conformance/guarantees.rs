@@ -26,6 +26,8 @@ pub(super) const ALL: &[Guarantee] = &[
     ("14, checkpoint", checkpoint),
     ("15, hints", hints),
     ("16, stamps", super::stamps::stamps),
+    ("17, erasure", super::files::erasure),
+    ("18, durable opening", super::files::durable_opening),
 ];
 
 fn key(n: u64) -> Bytes {

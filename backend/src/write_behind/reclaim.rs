@@ -2,12 +2,12 @@
 use std::time::Duration;
 
 use super::Backend;
-use crate::{Engine, Reclaimed, Result};
+use crate::{Engine, Erasure, Reclaimed, Result};
 
 /// How long `reclaim` waits for a view that pins freed space.
 const RECLAIM_READER_WAIT: Duration = Duration::from_secs(2);
 
-/// [`Engine::reclaim_with`] or [`Engine::erase_with`].
+/// [`Engine::reclaim_with`] or [`Engine::erase`].
 type Method<T> = fn(&dyn Engine, Duration, &mut dyn FnMut() -> Result<()>) -> Result<T>;
 
 impl Backend {
@@ -20,10 +20,15 @@ impl Backend {
         self.reclaim_by(Engine::reclaim_with)
     }
 
-    /// Like [`reclaim`](Self::reclaim), with [`Engine::erase_with`].
+    /// Like [`reclaim`](Self::reclaim), with [`Engine::erase`].
+    pub fn erase_deleted(&self) -> Result<Erasure> {
+        self.reclaim_by(Engine::erase)
+    }
+
+    /// The released name of [`erase_deleted`](Self::erase_deleted), without its result.
     #[doc(hidden)]
     pub fn erase(&self) -> Result<()> {
-        self.reclaim_by(Engine::erase_with)
+        self.erase_deleted().map(drop)
     }
 
     fn reclaim_by<T>(&self, method: Method<T>) -> Result<T> {

@@ -2,10 +2,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use varve_backend::conformance::{GUARANTEES, TestBed, run_all};
-use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot, Stamp};
+use varve_backend::{
+    Batch, Bucket, Direction, Engine, Erasure, Export, KeyRange, MemoryEngine, Reclaimed, Sizes,
+    Snapshot, Stamp,
+};
 use varve_vfs::{CrashRule, DynFs, Fault, RealFs, SimFs};
 
 pub(crate) const KEY: Bucket = Bucket::new("key");
@@ -103,11 +107,41 @@ pub(crate) trait Subject: Clone + 'static {
     }
 }
 
+#[derive(Debug)]
+struct Wrapper(Arc<dyn Engine>);
+
+impl Engine for Wrapper {
+    fn snapshot(&self) -> varve_backend::Result<Arc<dyn Snapshot>> {
+        self.0.snapshot()
+    }
+
+    fn commit(&self, batch: &Batch) -> varve_backend::Result<()> {
+        self.0.commit(batch)
+    }
+
+    fn sizes(&self) -> Sizes {
+        self.0.sizes()
+    }
+
+    fn export(&self) -> varve_backend::Result<Box<dyn Export>> {
+        self.0.export()
+    }
+
+    fn reclaim(&self) -> varve_backend::Result<Reclaimed> {
+        self.0.reclaim()
+    }
+
+    fn inner(&self) -> Option<&dyn Engine> {
+        Some(&*self.0)
+    }
+}
+
 struct Bed<S> {
     subject: S,
     /// `None` selects the real file system.
     simulated: Option<SimFs>,
     root: PathBuf,
+    is_wrapped: bool,
 }
 
 impl<S> Bed<S> {
@@ -116,9 +150,23 @@ impl<S> Bed<S> {
     }
 }
 
+fn bytes_below(fs: &DynFs, path: &Path) -> Vec<u8> {
+    match fs.read_dir(path) {
+        Ok(names) => (names.iter())
+            .flat_map(|name| bytes_below(fs, &path.join(name)))
+            .collect(),
+        Err(_) => fs.read(path).unwrap(),
+    }
+}
+
 impl<S: Subject> TestBed for Bed<S> {
     fn open(&mut self) -> Arc<dyn Engine> {
-        self.subject.open(&self.fs(), &self.root.join("db"))
+        let engine = self.subject.open(&self.fs(), &self.root.join("db"));
+        if self.is_wrapped {
+            Arc::new(Wrapper(engine))
+        } else {
+            engine
+        }
     }
 
     fn is_persistent(&self) -> bool {
@@ -136,6 +184,16 @@ impl<S: Subject> TestBed for Bed<S> {
         fs.fail_at(fs.op_count(), Fault::Eio);
     }
 
+    fn break_operation(&mut self, skipped: u64) {
+        if let Some(fs) = &self.simulated {
+            fs.fail_at(fs.op_count() + skipped, Fault::Eio);
+        }
+    }
+
+    fn stored_bytes(&mut self) -> Option<Vec<u8>> {
+        Some(bytes_below(&self.fs(), &self.root))
+    }
+
     fn import(&mut self, image: Vec<u8>) -> Option<Arc<dyn Engine>> {
         self.subject.import(&image)
     }
@@ -149,15 +207,21 @@ impl<S: Subject> TestBed for Bed<S> {
     }
 }
 
-/// Checks every guarantee on a simulated disk.
+/// Checks every guarantee on a simulated disk, and the optional ones also through a wrapper.
 pub(crate) fn conforms_on_a_simulated_disk(subject: &impl Subject) {
-    run_all(|| {
-        Box::new(Bed {
-            subject: subject.clone(),
-            simulated: Some(SimFs::new()),
-            root: "/".into(),
-        })
-    });
+    let bed = |is_wrapped| Bed {
+        subject: subject.clone(),
+        simulated: Some(SimFs::new()),
+        root: "/".into(),
+        is_wrapped,
+    };
+    run_all(|| Box::new(bed(false)));
+    let optional = GUARANTEES
+        .iter()
+        .skip_while(|(name, _)| !name.contains("reclaim"));
+    optional.for_each(|(_, test)| test(&mut bed(true)));
+    let erasure = bed(true).open().erase(Duration::ZERO, &mut || Ok(()));
+    assert_eq!(erasure.unwrap(), Erasure::Complete);
 }
 
 /// Checks the guarantees on real files, except the one that needs an injected I/O error.
@@ -169,6 +233,7 @@ pub(crate) fn conforms_on_real_files(subject: &impl Subject) {
                 subject: subject.clone(),
                 simulated: None,
                 root: dir.path().to_owned(),
+                is_wrapped: false,
             });
         }
     }
