@@ -95,6 +95,8 @@ pub enum Error {
     ReadOnly,
     /// A time to live is zero.
     ZeroTtl,
+    /// [`Db::erase`](crate::Db::erase) has left data that an open reader may need.
+    ErasureBlocked,
     /// The database is open in this process or another one, and one of the two is not read-only.
     #[non_exhaustive]
     Locked {
@@ -205,6 +207,9 @@ impl fmt::Display for Error {
             Self::TransactionOpen => f.write_str(
                 "failed to start a write: this thread already has an open transaction; \
          write through it, or commit or drop it first",
+            ),
+            Self::ErasureBlocked => f.write_str(
+                "failed to erase all deleted data: a snapshot, an iterator, a transaction or a backup still reads it",
             ),
             Self::ReadOnly => f.write_str("the database is read-only"),
             Self::ZeroTtl => f.write_str("failed to set the TTL: it must be greater than zero"),

@@ -7,7 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use parking_lot::MutexGuard;
-use varve_backend::{Error, IndexAccess};
+use varve_backend::{Erasure, Error, IndexAccess};
 
 use super::save;
 use crate::core::Core;
@@ -20,7 +20,7 @@ const READER_POLLS: usize = 400;
 const READER_POLL: Duration = Duration::from_millis(5);
 
 /// Erases what finished compactions have removed, except for nodes that a snapshot reads. Call it without locks.
-pub(crate) fn erase_index(core: &Core) -> Result<()> {
+pub(crate) fn erase_index(core: &Core) -> Result<Erasure> {
     // Repeated repairs end with an index in memory, which cannot break.
     loop {
         remove_stale_attachments(core)?;
@@ -77,17 +77,18 @@ fn renew_separators(core: &Core, index: IndexView) -> io::Result<()> {
     })?)
 }
 
-fn erase_file(core: &Core, pager: &Pager) -> io::Result<()> {
+fn erase_file(core: &Core, pager: &Pager) -> io::Result<Erasure> {
     use io::ErrorKind::{NotFound, Unsupported};
     let mut current = core.checkpoints.current.lock();
     // This keeps the pager and its successors from creating the file.
     let ledger = pager.ledger();
     if !pager.has_file() && !pager.is_broken() {
         // Any file is left from an index that has been rebuilt since.
-        return match core.backend.engine().open_index(IndexAccess::Existing) {
+        let emptied = match core.backend.engine().open_index(IndexAccess::Existing) {
             Err(error) if matches!(error.kind(), NotFound | Unsupported) => Ok(()),
             file => file.and_then(|file| file.set_len(0).and_then(|()| file.sync_data())),
         };
+        return emptied.map(|()| Erasure::Complete);
     }
     drop(ledger);
     // This frees the previous checkpoint's nodes, leases and journal.
@@ -96,16 +97,22 @@ fn erase_file(core: &Core, pager: &Pager) -> io::Result<()> {
     pager.may_fill_disk.store(false, Ordering::Relaxed);
     saved?;
     // Any read that began before that checkpoint pins them, even if it cannot see a deleted key.
+    let generation = current
+        .as_ref()
+        .map_or(u64::MAX, |it| it.manifest.tree.generation);
+    let mut erasure = Erasure::Pinned;
     for _ in 0..READER_POLLS {
-        if pager.ledger().collect(pager) {
+        if !pager.ledger().has_pin_before(generation) {
+            erasure = Erasure::Complete;
             break;
         }
         std::thread::sleep(READER_POLL);
     }
+    pager.ledger().collect(pager);
     let mut next = Some(0);
     while let Some(from) = next {
         next = pager.ledger().erase_hole(pager, from)?;
     }
     let file = pager.writable(&pager.ledger())?;
-    file.sync_data()
+    file.sync_data().map(|()| erasure)
 }

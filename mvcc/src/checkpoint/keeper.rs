@@ -1,4 +1,4 @@
-//! When checkpoints are written: on closing, and by the short-lived thread `mvcc-checkpoint` when one is due.
+//! When checkpoints are written: on closing, on opening after a crash, and by the short-lived thread `mvcc-checkpoint` when one is due.
 
 use std::io;
 use std::sync::Arc;
@@ -169,6 +169,16 @@ pub(crate) fn keep_on_closing(core: &Core) {
     if is_broken() {
         core.tend_index(&mut core.writer.lock());
         attempt(core, &mut current);
+    }
+}
+
+/// Does what a previous session would have done on closing. A program that always exits early would otherwise replay the
+/// same rows at each open.
+pub(crate) fn keep_on_opening(core: &Core) {
+    let mut current = core.checkpoints.current.lock();
+    if helps_next_open(core, current.as_ref()) {
+        attempt(core, &mut current);
+        core.backend.engine().prepare_reopening();
     }
 }
 

@@ -7,12 +7,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::thread::{JoinHandle, ThreadId};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::{Mutex, ReentrantMutex};
 
 use super::shared::Shared;
-use super::ttl;
+use super::ttl::Expiry;
 use super::write_set::WriteSet;
 use crate::error::{Error, Result};
 use crate::panic::wake;
@@ -48,7 +48,7 @@ impl WriteBatch {
 
     /// Sets the value of a key and removes any TTL. An empty key or a pair of 2 GiB is an error.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.0.put(key.as_ref(), value.as_ref(), 0)
+        self.0.put(key.as_ref(), value.as_ref(), Expiry::Never)
     }
 
     /// Sets the value of a key that expires `ttl` after the commit.
@@ -59,7 +59,18 @@ impl WriteBatch {
         ttl: Duration,
     ) -> Result<()> {
         self.0
-            .put(key.as_ref(), value.as_ref(), ttl::checked_ms(ttl)?)
+            .put(key.as_ref(), value.as_ref(), Expiry::after(ttl)?)
+    }
+
+    /// See [`Db::put_with_deadline`](crate::Db::put_with_deadline).
+    pub fn put_with_deadline(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        deadline: SystemTime,
+    ) -> Result<()> {
+        self.0
+            .put(key.as_ref(), value.as_ref(), Expiry::at(deadline)?)
     }
 
     /// Deletes a key, if it exists at the commit.
@@ -195,7 +206,8 @@ impl AsyncWriter {
         }
         if state.thread.is_some() && promise.1.is_none() {
             let submitter = std::thread::current().id();
-            state.queued_bytes += BYTES_PER_BATCH + writes.len() * BYTES_PER_WRITE + writes.bytes();
+            state.queued_bytes +=
+                BYTES_PER_BATCH + writes.len() * BYTES_PER_WRITE + writes.held_bytes();
             state.queue.push(((writes, submitter), promise));
             self.unfinished.fetch_add(1, Ordering::Release);
             self.signal.notify();

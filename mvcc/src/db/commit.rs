@@ -111,8 +111,11 @@ impl Shared {
         }
         let writes = writes.into_sorted().map(|(key, write)| {
             let (value, deadline_ms) = match write {
-                Write::Put { value, ttl_ms: 0 } => (Some(value), None),
-                Write::Put { value, ttl_ms } => (Some(value), Some(now_ms.saturating_add(ttl_ms))),
+                Write::Put { value, expiry } => match expiry.deadline_ms(now_ms) {
+                    // A reader that found no key overdue just before this commit would not hide it.
+                    Some(deadline_ms) if deadline_ms <= now_ms => (None, None),
+                    deadline_ms => (Some(value), deadline_ms),
+                },
                 Write::Delete => (None, None),
             };
             let lease = deadline_ms.map_or(0, ttl::lease_id);

@@ -35,7 +35,7 @@ impl Shared {
         self.bytes_since_retention
             .store(volume % RETENTION_BYTES + added, Ordering::Relaxed);
         if volume >= RETENTION_BYTES {
-            self.schedule_compaction(store, self.retention_target())?;
+            self.schedule_compaction(store, self.retention_target(store))?;
         }
 
         let steps = (writes.len() * WORK_PER_ROW).div_ceil(core.options.compaction_batch_limit);
@@ -51,8 +51,12 @@ impl Shared {
     /// Applies retention, and completes the compactions that are not deferred. The next open then has no work.
     pub(super) fn settle_debt(&self, store: &Store) -> Result<()> {
         store.backend().force_commit()?;
-        let target = self.retention.lock().timeless_target(self.visible());
-        self.schedule_compaction(store, target)?;
+        // A custom clock may be the cause of the panic, and a second one would abort.
+        if !std::thread::panicking() || self.retention.lock().period_ms.is_none() {
+            self.schedule_compaction(store, self.retention_target(store))?;
+            let mut txn = store.write();
+            self.retention.lock().save(&mut txn);
+        }
         while !store.compaction_done(store.core().compactor.target()) {
             store.step_compaction()?;
         }
@@ -71,9 +75,11 @@ impl Shared {
     }
 
     /// The revision that the retention settings would compact now.
-    pub(super) fn retention_target(&self) -> Option<i64> {
+    pub(super) fn retention_target(&self, store: &Store) -> Option<i64> {
         // The revision is read first, so that it is at least as old as its timestamp.
-        let revision = self.visible();
-        self.retention.lock().target(self.clock.now_ms(), revision)
+        let (revision, compacted) = (self.visible(), store.compact_revision().max(1));
+        let mut retention = self.retention.lock();
+        let now_ms = retention.period_ms.map_or(0, |_| self.clock.now_ms());
+        retention.target(now_ms, revision, compacted)
     }
 }

@@ -1,6 +1,6 @@
 //! The methods of `Db` that concern its files: verification, backups and disk space.
 
-use varve_backend::ScrubPosition;
+use varve_backend::{Erasure, ErrorKind, ScrubPosition};
 
 use super::handle::Db;
 use super::shared::Shared;
@@ -72,15 +72,8 @@ impl Db {
     /// Waits for the last [compaction](Self::compact), and returns free space to the file system. Returns the number
     /// of bytes freed. Reads and writes continue meanwhile.
     ///
-    /// It also erases the compacted keys and values from all of the database's files. For that, it reads the whole key
-    /// index, rewrites all files of an LSM database, and waits for another thread's transaction. An idle database returns
-    /// free space by itself, but erases nothing. These stay until a later call:
-    ///
-    /// - A key, but not its value, that was deleted at exactly the compaction's revision, which is still in the history. Make
-    ///   one more write, and compact at its revision.
-    /// - Overdue keys that had not expired by that revision. Call [`run_maintenance`](Self::run_maintenance) before that write.
-    /// - Data from before a snapshot, an iterator or a transaction that stays open during the call, which waits a few seconds.
-    /// - Data in a file that cannot be rewritten because of a [shortage](Error::is_shortage). The call then only frees space.
+    /// It also does the work of [`erase`](Self::erase), but succeeds even if that is incomplete, or if the engine cannot
+    /// erase. An idle database returns free space by itself, and erases nothing.
     ///
     /// ```
     /// # let dir = tempfile::tempdir().unwrap();
@@ -92,6 +85,47 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn reclaim(&self) -> Result<u64> {
+        Ok(self.reclaim_and_erase()?.0)
+    }
+
+    /// Like [`reclaim`](Self::reclaim), and succeeds only if no file of the database has a compacted key or value any more.
+    ///
+    /// It reads the whole key index, rewrites all files of an LSM database, and waits for another thread's transaction.
+    /// These are still in the history, and so stay:
+    ///
+    /// - A key, but not its value, that was deleted at exactly the compaction's revision. Make one more write, and compact
+    ///   at its revision.
+    /// - Overdue keys that had not expired by that revision. Call [`run_maintenance`](Self::run_maintenance) before that write.
+    ///
+    /// # Errors
+    /// The database stays usable after each of these:
+    ///
+    /// - [`Error::ErasureBlocked`] if a reader stays open for a few seconds during the call.
+    /// - A [shortage](Error::is_shortage) if there is no space to rewrite a file.
+    /// - [`Unsupported`](ErrorKind::Unsupported) if a custom engine lacks [`Engine::erase`](varve_backend::Engine::erase).
+    ///
+    /// ```
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// let db = varve_mvcc::Db::open(dir.path())?;
+    /// db.put("password", "hunter2")?;
+    /// db.delete("password")?;
+    /// db.compact(db.put("erased", "")?)?;
+    /// db.erase()?;
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn erase(&self) -> Result<()> {
+        match self.reclaim_and_erase()?.1? {
+            Erasure::Complete => Ok(()),
+            Erasure::Pinned => Err(Error::ErasureBlocked),
+            _ => {
+                let what = "erasing deleted data";
+                Err(Error::Backend(ErrorKind::Unsupported { what }.into()))
+            }
+        }
+    }
+
+    /// Returns the bytes freed, and the result of erasing, whose only error is a shortage.
+    fn reclaim_and_erase(&self) -> Result<(u64, Result<Erasure>)> {
         let shared = self.after_batches();
         shared.check_writable()?;
         self.try_commit_to_engine()?;
@@ -113,15 +147,17 @@ impl Db {
             }
             finished => finished?,
         }
-        let has_compacted = target > 0;
-        if !has_compacted || !shared.try_erase()? {
-            shared.reclaim_space()?;
-            // That may have freed the space that erasing lacked.
-            if has_compacted {
-                shared.try_erase()?;
+        let erasure = if target > 0 {
+            match shared.try_erase()? {
+                // This may free the space that erasing lacked.
+                Err(_) => shared.reclaim_space().and_then(|_| shared.try_erase())?,
+                erased => erased,
             }
-        }
-        Ok(before.saturating_sub(self.size_on_disk()?))
+        } else {
+            shared.reclaim_space()?;
+            Ok(Erasure::Complete)
+        };
+        Ok((before.saturating_sub(self.size_on_disk()?), erasure))
     }
 
     /// Copies the database to the new directory `path`, which [`Db::open`] opens. Reads and writes continue meanwhile.
@@ -161,18 +197,18 @@ impl Db {
 }
 
 impl Shared {
-    /// Reclaims space, and erases compacted data from the files. Returns false after a shortage.
-    fn try_erase(&self) -> Result<bool> {
+    /// Reclaims space, and erases compacted data from the files. The inner error is a shortage.
+    fn try_erase(&self) -> Result<Result<Erasure>> {
         let erased = self.erase();
         self.shortages.settle(0);
         self.shortages.reserve.trim();
         match erased {
-            Err(error) if error.is_shortage() => Ok(false),
-            erased => erased.map(|()| true),
+            Err(error) if error.is_shortage() => Ok(Err(error)),
+            erased => erased.map(Ok),
         }
     }
 
-    fn erase(&self) -> Result<()> {
+    fn erase(&self) -> Result<Erasure> {
         if self.log.is_some() {
             // This thread's own transaction has the lock already, and logs nothing before it commits.
             let needs_lock = !self.has_transaction_on_this_thread();
@@ -181,7 +217,12 @@ impl Shared {
             self.finish_recovery(&store)?;
             self.remove_log(&store)?;
         }
-        self.store()?.backend().erase()?;
-        erase_index(self.store()?.core())
+        let rows = self.store()?.backend().erase_deleted()?;
+        let index = erase_index(self.store()?.core())?;
+        Ok(if rows == Erasure::Complete {
+            index
+        } else {
+            rows
+        })
     }
 }

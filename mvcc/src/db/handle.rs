@@ -17,6 +17,7 @@ use super::options::DbOptions;
 use super::reserve::Reserve;
 use super::shared::Shared;
 use super::write_set::WriteSet;
+use crate::checkpoint::keeper::keep_on_opening;
 use crate::error::Result;
 
 /// An embedded key-value database with transactions, history, watches and TTLs.
@@ -173,6 +174,9 @@ impl DbOptions {
             log.inspect(|log| log.bind(lineage));
             // The first write and the maintenance thread repeat these steps after a shortage.
             let recovered = shared.finish_recovery(&*shared.store()?);
+            if recovered.is_ok() {
+                keep_on_opening(shared.store()?.core());
+            }
             match recovered.and_then(|()| shared.run_first_maintenance()) {
                 Err(error) if !error.is_shortage() => return Err(error),
                 _ => shared.shortages.settle(0),

@@ -6,7 +6,7 @@ mod source;
 mod view;
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -181,6 +181,11 @@ impl Keyspace {
         self.db.ttl(self.key(key))
     }
 
+    /// See [`Db::deadline`].
+    pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
+        self.db.deadline(self.key(key))
+    }
+
     /// See [`Db::history`].
     pub fn history<K: AsRef<[u8]>>(
         &self,
@@ -269,6 +274,23 @@ impl Keyspace {
     ) -> Result<i64> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
         self.db.put_with_ttl(key, value, ttl)
+    }
+
+    /// See [`Db::put_with_deadline`].
+    pub fn put_with_deadline(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        deadline: SystemTime,
+    ) -> Result<i64> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.db.put_with_deadline(key, value, deadline)
+    }
+
+    /// See [`Db::replace_value`].
+    pub fn replace_value(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.db.replace_value(key, value)
     }
 
     /// See [`Db::put_if_absent`].

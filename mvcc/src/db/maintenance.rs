@@ -119,14 +119,23 @@ impl Shared {
     }
 
     fn apply_retention(&self) -> Result<()> {
-        match self.retention_target() {
-            Some(target) if target > self.oldest_revision()? => {
-                // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
-                self.store()?.backend().force_commit()?;
-                self.compact(self.lock_writes_until_closed()?, target, true)
-            }
-            _ => Ok(()),
+        let target = self.retention_target(&*self.store()?);
+        if let Some(target) = target
+            && target > self.oldest_revision()?
+        {
+            // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
+            self.store()?.backend().force_commit()?;
+            self.compact(self.lock_writes_until_closed()?, target, true)?;
         }
+        if self.retention.lock().needs_saving() {
+            self.commit(self.lock_writes_until_closed()?, |txn| {
+                self.retention.lock().save(txn);
+                Ok(())
+            })?;
+            // The program may exit without closing the database.
+            self.store()?.backend().force_commit()?;
+        }
+        Ok(())
     }
 
     pub(super) fn oldest_revision(&self) -> Result<i64> {

@@ -245,9 +245,10 @@ impl DbOptions {
 
     /// Compacts automatically, keeping every revision that was current within the last `period`.
     ///
-    /// Revisions have no timestamps, so existing history counts as written when the database is opened. A
-    /// process that exits within `period` never compacts. If [`retain_revisions`](Self::retain_revisions) is
-    /// also set, a revision is kept while either setting covers it.
+    /// The ages of the revisions are stored. Those that were written without this setting, or shortly before a crash,
+    /// count from the next open. After a clock that was far ahead, compaction waits for that time, unless you
+    /// [compact](crate::Db::compact) at the current revision. If [`retain_revisions`](Self::retain_revisions) is also set,
+    /// a revision is kept while either setting covers it.
     ///
     /// ```
     /// use std::time::Duration;

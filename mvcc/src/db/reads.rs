@@ -1,6 +1,6 @@
 //! The read and watch methods of `Db`.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -11,6 +11,7 @@ use super::iter::Iter;
 use super::shared::Reader;
 use super::snapshot::Snapshot;
 use super::subscriptions::Subscription;
+use super::ttl::Expiry;
 use super::watcher::Watcher;
 use crate::error::{Error, Result};
 use crate::pair::Pair;
@@ -123,8 +124,18 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-        let pair = self.get_pair(key)?;
-        Ok(pair.and_then(|pair| self.shared().time_left(pair.lease)))
+        Ok(self.expiry(key.as_ref())?.time_left(&*self.shared().clock))
+    }
+
+    /// Returns the time at which a key expires, or `None` if it does not exist or has no TTL. See
+    /// [`put_with_deadline`](Self::put_with_deadline).
+    pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
+        Ok(self.expiry(key.as_ref())?.deadline(&*self.shared().clock))
+    }
+
+    fn expiry(&self, key: &[u8]) -> Result<Expiry> {
+        let lease = self.get_pair(key)?.map_or(0, |pair| pair.lease);
+        Ok(self.shared().deadlines.expiry_of(lease))
     }
 
     /// Iterates over a range of keys at the current revision. A range without an end, such as `..`, also covers the

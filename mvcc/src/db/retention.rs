@@ -2,16 +2,33 @@
 
 use std::collections::VecDeque;
 
+use crate::error::Result;
+use crate::schema::META;
+use crate::store::Store;
+use crate::write::WriteTxn;
+
 /// Samples per retention period. History is kept for at most this fraction of the period too long.
 const SAMPLES: u64 = 100;
+
+/// The key of the samples in the `meta` bucket, which etcd ignores.
+const META_SAMPLES: &str = "varveRetention";
+
+/// The database had reached `revision` by `time_ms`. That stays true whichever program writes to it later.
+#[derive(Clone, Copy, Debug)]
+struct Sample {
+    time_ms: u64,
+    revision: i64,
+}
 
 /// How much history to keep. With both limits set, a revision is kept while either one covers it.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Retention {
     pub revisions: Option<u64>,
     pub period_ms: Option<u64>,
-    /// `(time, revision)`, oldest first. Revisions have no timestamps, so this is the only source of their age.
-    samples: VecDeque<(u64, i64)>,
+    /// Oldest first. Revisions have no timestamps, so this is the only source of their age.
+    samples: VecDeque<Sample>,
+    /// The newest sample in the store.
+    stored: Option<Sample>,
 }
 
 impl Retention {
@@ -19,27 +36,86 @@ impl Retention {
         self.revisions.is_some() || self.period_ms.is_some()
     }
 
-    /// The revision to compact at, if the settings do not depend on the time.
-    pub(super) fn timeless_target(&self, revision: i64) -> Option<i64> {
-        let count = self.revisions.filter(|_| self.period_ms.is_none())?;
-        Some(revision.saturating_sub_unsigned(count))
+    /// Continues from the stored samples. Without usable ones, the history counts as written now.
+    pub(super) fn load(&mut self, store: &Store) -> Result<()> {
+        if self.period_ms.is_some() {
+            let value = store.backend().view().get(META, META_SAMPLES.as_bytes())?;
+            self.samples = value
+                .and_then(|it| decode(&it, store.revision()))
+                .unwrap_or_default();
+            self.stored = self.samples.back().copied();
+        }
+        Ok(())
     }
 
     /// Records that the database is at `revision`, and returns the revision to compact at, if any.
-    pub(super) fn target(&mut self, now_ms: u64, revision: i64) -> Option<i64> {
+    pub(super) fn target(&mut self, now_ms: u64, revision: i64, compacted: i64) -> Option<i64> {
         let by_count = self.revisions.map(|n| revision.saturating_sub_unsigned(n));
         let Some(period_ms) = self.period_ms else {
             return by_count;
         };
-        let age = |sample: &(u64, i64)| now_ms.saturating_sub(sample.0);
-        let newest = self.samples.back();
-        if newest.is_none_or(|newest| newest.1 < revision && age(newest) >= period_ms / SAMPLES) {
-            self.samples.push_back((now_ms, revision));
+        // This lets a manual compaction end the effect of a clock that was far ahead.
+        self.samples.retain(|it| it.revision > compacted);
+        if revision > compacted {
+            self.record(now_ms, revision, period_ms / SAMPLES);
         }
-        while self.samples.get(1).is_some_and(|s| age(s) >= period_ms) {
+        let is_old = |it: &Sample| now_ms.saturating_sub(it.time_ms) >= period_ms;
+        while self.samples.get(1).is_some_and(is_old) {
             self.samples.pop_front();
         }
-        let (_, by_age) = *self.samples.front().filter(|s| age(s) >= period_ms)?;
+        let by_age = self.samples.front().filter(|it| is_old(it))?.revision;
         Some(by_count.map_or(by_age, |by_count| by_count.min(by_age)))
     }
+
+    fn record(&mut self, now_ms: u64, revision: i64, spacing_ms: u64) {
+        let mut newest = self.samples.iter().rev();
+        let (last, previous) = (newest.next(), newest.next());
+        if last.is_some_and(|last| last.revision >= revision) {
+            return;
+        }
+        // A clock that is behind, as after a boot, must not make new history look old.
+        let time_ms = last.map_or(now_ms, |last| last.time_ms.max(now_ms));
+        if previous.is_some_and(|previous| time_ms - previous.time_ms <= spacing_ms) {
+            self.samples.pop_back();
+        }
+        self.samples.push_back(Sample { time_ms, revision });
+    }
+
+    /// Whether the newest sample is worth a commit of its own.
+    pub(super) fn needs_saving(&self) -> bool {
+        let spacing_ms = self.period_ms.unwrap_or(0) / SAMPLES;
+        let is_recent =
+            |newest: &Sample, stored: Sample| newest.time_ms.abs_diff(stored.time_ms) < spacing_ms;
+        self.unstored()
+            .is_some_and(|newest| !self.stored.is_some_and(|stored| is_recent(newest, stored)))
+    }
+
+    pub(super) fn save(&mut self, txn: &mut WriteTxn<'_>) {
+        if let Some(newest) = self.unstored().copied() {
+            let fields = |it: &Sample| [it.time_ms.to_be_bytes(), it.revision.to_be_bytes()];
+            let value = self.samples.iter().flat_map(fields).flatten().collect();
+            txn.put_raw(META, META_SAMPLES.into(), value);
+            self.stored = Some(newest);
+        }
+    }
+
+    fn unstored(&self) -> Option<&Sample> {
+        let is_new = |newest: &&Sample| self.stored.is_none_or(|it| it.revision != newest.revision);
+        self.samples.back().filter(is_new)
+    }
+}
+
+/// `None` unless the samples ascend, and are of this history.
+fn decode(value: &[u8], current_revision: i64) -> Option<VecDeque<Sample>> {
+    let (samples, []) = value.as_chunks::<16>() else {
+        return None;
+    };
+    let sample = |bytes: &[u8; 16]| {
+        let time_ms = u64::from_be_bytes(*bytes.first_chunk()?);
+        let revision = i64::from_be_bytes(*bytes.last_chunk()?);
+        (revision <= current_revision).then_some(Sample { time_ms, revision })
+    };
+    let samples: Vec<_> = samples.iter().map(sample).collect::<Option<_>>()?;
+    let ascends = samples.is_sorted_by(|a, b| a.time_ms <= b.time_ms && a.revision < b.revision);
+    ascends.then(|| samples.into())
 }

@@ -96,7 +96,7 @@ impl Shared {
         engine: Arc<dyn Engine>,
         log: Option<Arc<dyn Log>>,
         reserve: Reserve,
-        options: DbOptions,
+        mut options: DbOptions,
     ) -> Result<Self> {
         let subscriptions = Arc::new(Subscriptions::default());
         let observer = Arc::downgrade(&subscriptions);
@@ -129,6 +129,7 @@ impl Shared {
             is_read_only: options.is_read_only,
         };
         let store = Store::open_as(backend, store_options, role)?;
+        options.retention.load(&store)?;
         if !options.retention.is_enabled() {
             store.core().release_compaction();
         }
@@ -226,15 +227,6 @@ impl Shared {
             },
             _engine: store.backend().engine(),
         })
-    }
-
-    /// The time until a lease ends. It is never zero, which a put would reject.
-    pub(super) fn time_left(&self, lease: i64) -> Option<Duration> {
-        let left_ms = self
-            .deadlines
-            .of(lease)?
-            .saturating_sub(self.clock.now_ms());
-        Some(Duration::from_millis(left_ms.max(1)))
     }
 
     pub(super) fn check_writable(&self) -> Result<()> {

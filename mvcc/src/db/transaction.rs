@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::Bound;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -17,7 +17,7 @@ use super::iter::Iter;
 use super::merge::TransactionIter;
 use super::pending::Pending;
 use super::shared::{PinnedView, Shared, WriteGuard};
-use super::ttl;
+use super::ttl::Expiry;
 use super::write_set::Write;
 use crate::error::Result;
 use crate::options::Durability;
@@ -91,14 +91,19 @@ impl<'db> Transaction<'db> {
         self.pending.read().writes().get(key).cloned()
     }
 
+    /// `None` if the key does not exist.
+    fn expiry(&self, key: &[u8]) -> Result<Option<Expiry>> {
+        Ok(match self.written(key) {
+            Some(Write::Put { expiry, .. }) => Some(expiry),
+            Some(Write::Delete) => None,
+            None => {
+                (self.base()?.get_pair(key)?).map(|it| self.shared.deadlines.expiry_of(it.lease))
+            }
+        })
+    }
+
     /// Puts a key, or deletes it if there is no value. An error leaves the transaction unchanged.
-    pub(super) fn write(
-        &self,
-        key: &[u8],
-        value: Option<&[u8]>,
-        ttl: Option<Duration>,
-    ) -> Result<()> {
-        let ttl_ms = ttl.map_or(Ok(0), ttl::checked_ms)?;
+    pub(super) fn write(&self, key: &[u8], value: Option<(&[u8], Expiry)>) -> Result<()> {
         let mut counts = self.counts.borrow_mut();
         let mut before = counts.range_mut::<[u8], _>((Bound::Unbounded, Bound::Included(key)));
         let counted = before
@@ -107,7 +112,7 @@ impl<'db> Transaction<'db> {
         let existed = counted.is_some() && self.contains_key(key)?;
         let mut pending = self.pending.write();
         match value {
-            Some(value) => pending.for_write_of(key).put(key, value, ttl_ms)?,
+            Some((value, expiry)) => pending.for_write_of(key).put(key, value, expiry)?,
             None => pending.for_write_of(key).delete(key),
         }
         if let Some((_, (_, count))) = counted {
@@ -169,25 +174,17 @@ impl<'db> Transaction<'db> {
 
     /// Like [`Db::ttl`](crate::Db::ttl), including this transaction's writes, whose TTLs start at the commit.
     ///
-    /// ```
-    /// # let db = varve_mvcc::Db::in_memory()?;
-    /// # db.put_with_ttl("session", "guest", std::time::Duration::from_secs(600))?;
-    /// // Changes the value, and keeps the remaining time.
-    /// db.transaction(|tx| match tx.ttl("session")? {
-    ///     Some(left) => tx.put_with_ttl("session", "admin", left),
-    ///     None => Ok(()),
-    /// })?;
-    /// assert!(db.ttl("session")?.is_some());
-    /// # Ok::<(), varve_mvcc::Error>(())
-    /// ```
+    /// A put with this TTL would move the deadline by the transaction's duration, which [`replace_value`](Self::replace_value)
+    /// does not.
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-        Ok(match self.written(key.as_ref()) {
-            Some(Write::Put { ttl_ms: 0, .. } | Write::Delete) => None,
-            Some(Write::Put { ttl_ms, .. }) => Some(Duration::from_millis(ttl_ms)),
-            None => self
-                .get_pair(key)?
-                .and_then(|pair| self.shared.time_left(pair.lease)),
-        })
+        let expiry = self.expiry(key.as_ref())?;
+        Ok(expiry.and_then(|it| it.time_left(&*self.shared.clock)))
+    }
+
+    /// Like [`Db::deadline`](crate::Db::deadline), including this transaction's writes. Their TTLs count from now.
+    pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
+        let expiry = self.expiry(key.as_ref())?;
+        Ok(expiry.and_then(|it| it.deadline(&*self.shared.clock)))
     }
 
     /// Returns whether a key exists, including this transaction's writes.
@@ -250,7 +247,7 @@ impl<'db> Transaction<'db> {
     pub(super) fn pop_first_in(&self, mut interval: Interval) -> Result<Option<(Bytes, Bytes)>> {
         let first = self.scan(interval.clone())?.next().transpose()?;
         if let Some((key, _)) = &first {
-            self.write(key, None, None)?;
+            self.write(key, None)?;
             interval.skip_through(key, Direction::Backward);
         }
         // Otherwise, each call would pass the same overdue keys again.
@@ -288,7 +285,7 @@ impl<'db> Transaction<'db> {
             rejected.extend((!keep(&key, &value)).then(|| key.to_vec()));
         }
         for key in &rejected {
-            self.write(key, None, None)?;
+            self.write(key, None)?;
         }
         Ok(rejected.len())
     }
@@ -305,7 +302,7 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.write(key.as_ref(), Some(value.as_ref()), None)
+        self.write(key.as_ref(), Some((value.as_ref(), Expiry::Never)))
     }
 
     /// Sets the value of a key that expires `ttl` after the commit. See
@@ -328,7 +325,35 @@ impl<'db> Transaction<'db> {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        self.write(key.as_ref(), Some(value.as_ref()), Some(ttl))
+        self.write(key.as_ref(), Some((value.as_ref(), Expiry::after(ttl)?)))
+    }
+
+    /// See [`Db::put_with_deadline`](crate::Db::put_with_deadline). Until the commit, the transaction reads the value even
+    /// if the deadline has passed.
+    pub fn put_with_deadline(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        deadline: SystemTime,
+    ) -> Result<()> {
+        self.write(key.as_ref(), Some((value.as_ref(), Expiry::at(deadline)?)))
+    }
+
+    /// See [`Db::replace_value`](crate::Db::replace_value). A key that this transaction can read is replaced, and is gone
+    /// after the commit if its deadline has passed by then.
+    pub fn replace_value(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+    ) -> Result<bool> {
+        self.replace(key.as_ref(), value.as_ref())
+    }
+
+    pub(super) fn replace(&self, key: &[u8], value: &[u8]) -> Result<bool> {
+        let Some(expiry) = self.expiry(key)? else {
+            return Ok(false);
+        };
+        self.write(key, Some((value, expiry))).map(|()| true)
     }
 
     /// Deletes a key. Returns whether it existed.
@@ -354,7 +379,7 @@ impl<'db> Transaction<'db> {
                 .map_or(Ok(None), |_| base.is_hidden(key))
         };
         if existed || is_overdue(self.base()?)? == Some(true) {
-            self.write(key, None, None)?;
+            self.write(key, None)?;
         }
         Ok(existed)
     }
@@ -409,7 +434,7 @@ impl<'db> Transaction<'db> {
         let (mut count, mut last) = (0, None);
         for pair in self.stored_keys(interval)? {
             let (key, _) = pair?;
-            self.write(&key, None, None)?;
+            self.write(&key, None)?;
             (count, last) = (count + 1, Some(key));
             if count >= max_keys || self.pending.get_mut().writes().bytes() >= max_bytes {
                 break;

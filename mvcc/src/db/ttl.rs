@@ -44,15 +44,55 @@ pub(super) fn ceil_ms(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX)
 }
 
-/// Validates a TTL and converts it to milliseconds.
-pub(super) fn checked_ms(ttl: Duration) -> Result<u64> {
-    if ttl.is_zero() {
-        return Err(Error::ZeroTtl);
+/// When a put expires, in milliseconds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Expiry {
+    Never,
+    AfterCommit(u64),
+    At(u64),
+}
+
+impl Expiry {
+    pub(super) fn after(ttl: Duration) -> Result<Self> {
+        if ttl.is_zero() {
+            return Err(Error::ZeroTtl);
+        }
+        if ttl > Duration::from_secs(MAX_LEASE_TTL_SECONDS.unsigned_abs()) {
+            return Err(Error::LeaseTtlTooLarge);
+        }
+        Ok(Self::AfterCommit(ceil_ms(ttl)))
     }
-    if ttl > Duration::from_secs(MAX_LEASE_TTL_SECONDS.unsigned_abs()) {
-        return Err(Error::LeaseTtlTooLarge);
+
+    pub(super) fn at(deadline: SystemTime) -> Result<Self> {
+        match deadline
+            .duration_since(SystemTime::UNIX_EPOCH)
+            .map_or(0, ceil_ms)
+        {
+            deadline_ms @ ..=MAX_DEADLINE_MS => Ok(Self::At(deadline_ms)),
+            _ => Err(Error::LeaseTtlTooLarge),
+        }
     }
-    Ok(ceil_ms(ttl))
+
+    /// The deadline of a commit at `now_ms`.
+    pub(super) fn deadline_ms(self, now_ms: u64) -> Option<u64> {
+        match self {
+            Self::Never => None,
+            Self::AfterCommit(ttl_ms) => Some(now_ms.saturating_add(ttl_ms)),
+            Self::At(deadline_ms) => Some(deadline_ms),
+        }
+    }
+
+    pub(super) fn deadline(self, clock: &dyn Clock) -> Option<SystemTime> {
+        let deadline_ms = self.deadline_ms(clock.now_ms())?.min(MAX_DEADLINE_MS);
+        Some(SystemTime::UNIX_EPOCH + Duration::from_millis(deadline_ms))
+    }
+
+    /// It is never zero, which a put would reject.
+    pub(super) fn time_left(self, clock: &dyn Clock) -> Option<Duration> {
+        let now_ms = clock.now_ms();
+        let left_ms = self.deadline_ms(now_ms)?.saturating_sub(now_ms);
+        Some(Duration::from_millis(left_ms.max(1)))
+    }
 }
 
 /// The ID of the lease that expires at `deadline_ms`.
@@ -205,6 +245,10 @@ impl Deadlines {
             revoked: self.revoked.load(Ordering::Acquire),
             runs: Arc::default(),
         }
+    }
+
+    pub(super) fn expiry_of(&self, id: i64) -> Expiry {
+        self.of(id).map_or(Expiry::Never, Expiry::At)
     }
 
     pub(super) fn of(&self, id: i64) -> Option<u64> {

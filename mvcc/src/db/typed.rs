@@ -7,11 +7,12 @@ mod custom;
 mod iter;
 mod key;
 mod schema;
+mod tuple;
 mod value;
 mod view;
 
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 pub use self::bounds::TypedBounds;
 #[cfg(feature = "serde")]
@@ -187,6 +188,21 @@ impl<K: TypedKey, V: ValueCodec> TypedKeyspace<K, V> {
         self.untyped.ttl(self.schema.key(key))
     }
 
+    /// See [`Db::deadline`](crate::Db::deadline).
+    pub fn deadline(&self, key: impl AsKey<K>) -> Result<Option<SystemTime>> {
+        self.check()?;
+        self.untyped.deadline(self.schema.key(key))
+    }
+
+    /// Iterates over all pairs, in key order.
+    #[expect(
+        clippy::iter_not_returning_iterator,
+        reason = "it checks the keyspace first, like `range`"
+    )]
+    pub fn iter(&self) -> Result<TypedIter<K, V>> {
+        self.range(..)
+    }
+
     /// Iterates over a [range of keys](TypedBounds) at the current revision. `..` covers the keyspace.
     ///
     /// ```
@@ -242,6 +258,23 @@ impl<K: TypedKey, V: ValueCodec> TypedKeyspace<K, V> {
     /// See [`Db::put_with_ttl`](crate::Db::put_with_ttl).
     pub fn put_with_ttl(&self, key: impl AsKey<K>, value: &V::Input, ttl: Duration) -> Result<i64> {
         Ok(self.write(|view| view.put_with_ttl(key, value, ttl))?.1)
+    }
+
+    /// See [`Db::put_with_deadline`](crate::Db::put_with_deadline).
+    pub fn put_with_deadline(
+        &self,
+        key: impl AsKey<K>,
+        value: &V::Input,
+        deadline: SystemTime,
+    ) -> Result<i64> {
+        Ok(self
+            .write(|view| view.put_with_deadline(key, value, deadline))?
+            .1)
+    }
+
+    /// See [`Db::replace_value`](crate::Db::replace_value).
+    pub fn replace_value(&self, key: impl AsKey<K>, value: &V::Input) -> Result<bool> {
+        Ok(self.write(|view| view.replace_value(key, value))?.0)
     }
 
     /// See [`Db::put_if_absent`](crate::Db::put_if_absent).
@@ -319,13 +352,19 @@ impl<K: TypedKey, V: ValueCodec> TypedKeyspace<K, V> {
         self.untyped.watch_prefix(self.schema.prefix(prefix))
     }
 
+    /// Watches every key. Pass the events to [`decode_event`](Self::decode_event).
+    pub fn watch_all(&self) -> Result<Watcher> {
+        self.check()?;
+        self.untyped.watch_prefix("")
+    }
+
     /// Returns an event's key, and its value unless it is a deletion. It accepts the events of any watcher or history of this
-    /// keyspace, so watch all keys or an earlier revision through the [untyped](Self::untyped) keyspace.
+    /// keyspace, so watch from an earlier revision through the [untyped](Self::untyped) keyspace.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
     /// let jobs = db.keyspace("jobs").typed::<u64, String>();
-    /// let mut watcher = jobs.untyped().watch_prefix("")?;
+    /// let mut watcher = jobs.watch_all()?;
     /// jobs.put(7, "build")?;
     /// let event = watcher.next().expect("the database is open")?;
     /// assert_eq!(jobs.decode_event(&event)?, (7, Some("build".into())));

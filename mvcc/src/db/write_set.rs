@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::bounds::Interval;
 use super::gaps::Gaps;
+use super::ttl::Expiry;
 use crate::error::Result;
 use crate::record;
 use arena::{Arena, copy};
@@ -18,11 +19,7 @@ mod arena;
 /// A validated write of one key.
 #[derive(Clone, Debug)]
 pub(super) enum Write {
-    /// `ttl_ms` is 0 for a key that does not expire.
-    Put {
-        value: Bytes,
-        ttl_ms: u64,
-    },
+    Put { value: Bytes, expiry: Expiry },
     Delete,
 }
 
@@ -32,6 +29,10 @@ impl Write {
             Self::Put { value, .. } => Some(value),
             Self::Delete => None,
         }
+    }
+
+    fn value_bytes(&self) -> usize {
+        self.value().map_or(0, Bytes::len)
     }
 }
 
@@ -79,8 +80,10 @@ pub(super) struct WriteSet {
     /// Ascending keys that exceed every key in `map`. Sorted and single-key transactions never touch the map.
     tail: Vec<Entry>,
     arena: Arena,
+    /// The size of the keys and values in `map` and `tail`. The arena also has the replaced ones.
+    bytes: usize,
+    puts: usize,
     has_ttl: bool,
-    has_puts: bool,
     /// The time up to which the transaction has seen keys expire, if it has read.
     pub read_at_ms: Option<u64>,
     /// The deleted ranges that may have overdue keys, which the transaction has not seen. Those must expire first.
@@ -89,17 +92,16 @@ pub(super) struct WriteSet {
 }
 
 impl WriteSet {
-    /// Validates the put, so that it cannot fail halfway through a commit. `ttl_ms` is 0 for no TTL.
-    pub(super) fn put(&mut self, key: &[u8], value: &[u8], ttl_ms: u64) -> Result<()> {
+    /// Validates the put, so that it cannot fail halfway through a commit.
+    pub(super) fn put(&mut self, key: &[u8], value: &[u8], expiry: Expiry) -> Result<()> {
         record::check_size(key, value)?;
         let buffer = self.arena.reserve(key, key.len() + value.len());
         let (key, value) = (copy(buffer, key), copy(buffer, value));
-        self.has_ttl |= ttl_ms > 0;
-        self.has_puts = true;
+        self.has_ttl |= expiry != Expiry::Never;
         let mut gaps = std::mem::take(&mut self.gaps);
         gaps.remove_key(&key, || self.neighbors(&key));
         self.gaps = gaps;
-        self.insert(key, Write::Put { value, ttl_ms });
+        self.insert(key, Write::Put { value, expiry });
         Ok(())
     }
 
@@ -109,14 +111,39 @@ impl WriteSet {
     }
 
     fn insert(&mut self, key: Bytes, write: Write) {
-        let key = Key::new(key);
+        self.bytes += key.len() + write.value_bytes();
+        self.puts += usize::from(write.value().is_some());
+        let (key_bytes, key) = (key.len(), Key::new(key));
         if self.last().is_none_or(|last| *last < key) {
             self.tail.push((key, write));
-        } else {
-            self.map.extend(self.tail.drain(..));
-            self.map.insert(key, write);
-            self.arena.divide(self.map.keys().map(|key| &key.bytes));
+            return;
         }
+        self.map.extend(self.tail.drain(..));
+        if let Some(replaced) = self.map.insert(key, write) {
+            self.bytes -= key_bytes + replaced.value_bytes();
+            self.puts -= usize::from(replaced.value().is_some());
+            if self.arena.is_mostly_unused(self.bytes) {
+                self.repack();
+            }
+        }
+        self.arena.divide(self.map.keys().map(|key| &key.bytes));
+    }
+
+    /// Copies the writes to a new arena, because a buffer is freed only once all of its writes are replaced.
+    fn repack(&mut self) {
+        self.arena = Arena::default();
+        let entries = std::mem::take(&mut self.map).into_iter();
+        let copies = entries.map(|(key, mut write)| {
+            let buffer = self
+                .arena
+                .reserve(&key.bytes, key.bytes.len() + write.value_bytes());
+            let bytes = copy(buffer, &key.bytes);
+            if let Write::Put { value, .. } = &mut write {
+                *value = copy(buffer, value);
+            }
+            (Key { bytes, ..key }, write)
+        });
+        self.map = copies.collect();
     }
 
     /// The nearest written keys before and after `key`.
@@ -168,13 +195,18 @@ impl WriteSet {
         self.map.len() + self.tail.len()
     }
 
-    /// The size of all keys and values that were written, including replaced ones.
+    /// The size of the keys and values that the commit writes.
     pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// The same with the replaced ones that are still in memory.
+    pub(super) fn held_bytes(&self) -> usize {
         self.arena.bytes
     }
 
     pub(super) fn has_puts(&self) -> bool {
-        self.has_puts
+        self.puts > 0
     }
 
     pub(super) fn has_ttl(&self) -> bool {

@@ -1,6 +1,6 @@
 //! The write methods of `Db`: single operations and transactions.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -35,7 +35,7 @@ impl Db {
     /// Reads stop returning the key at its deadline. A background thread deletes it then, or after any open
     /// transaction, and watchers see an ordinary deletion. That precedes any later write of the key.
     /// The deadline is in system time and survives reopening.
-    /// Writing the key again replaces or removes its TTL.
+    /// Another put replaces or removes its TTL, and [`replace_value`](Self::replace_value) keeps it.
     ///
     /// ```
     /// # use std::time::Duration;
@@ -56,6 +56,42 @@ impl Db {
         let mut batch = WriteBatch::new();
         batch.put_with_ttl(key, value, ttl)?;
         self.write(batch)
+    }
+
+    /// Like [`put_with_ttl`](Self::put_with_ttl), with an absolute time, which is rounded up to a millisecond. If that has
+    /// passed at the commit, this deletes the key instead.
+    ///
+    /// ```
+    /// # use std::time::{Duration, SystemTime};
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// let new_year_2100 = SystemTime::UNIX_EPOCH + Duration::from_secs(4_102_444_800);
+    /// db.put_with_deadline("license", "valid", new_year_2100)?;
+    /// assert_eq!(db.deadline("license")?, Some(new_year_2100));
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn put_with_deadline(
+        &self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        deadline: SystemTime,
+    ) -> Result<i64> {
+        let mut batch = WriteBatch::new();
+        batch.put_with_deadline(key, value, deadline)?;
+        self.write(batch)
+    }
+
+    /// Changes the value of a key, and keeps its deadline. Returns `false`, and writes nothing, if the key does not exist.
+    ///
+    /// ```
+    /// # let db = varve_mvcc::Db::in_memory()?;
+    /// db.put_with_ttl("session", "guest", std::time::Duration::from_secs(600))?;
+    /// let deadline = db.deadline("session")?;
+    /// assert!(db.replace_value("session", "admin")?);
+    /// assert_eq!(db.deadline("session")?, deadline);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn replace_value(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+        self.transaction(|tx| tx.replace_value(key, value))
     }
 
     /// Deletes a key. Returns whether it existed.

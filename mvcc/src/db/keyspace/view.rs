@@ -1,7 +1,7 @@
 //! A keyspace inside a snapshot, a transaction or a batch.
 
 use std::borrow::Borrow;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 
@@ -11,6 +11,7 @@ use crate::db::batch::WriteBatch;
 use crate::db::bounds::{Interval, KeyBounds};
 use crate::db::snapshot::Snapshot;
 use crate::db::transaction::Transaction;
+use crate::db::ttl::Expiry;
 use crate::error::Result;
 use crate::pair::{Event, Pair};
 
@@ -161,10 +162,15 @@ macro_rules! impl_for_transaction {
                 self.source.ttl(self.prefix.key(key.as_ref()))
             }
 
+            /// See [`Transaction::deadline`].
+            pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
+                self.source.deadline(self.prefix.key(key.as_ref()))
+            }
+
             /// See [`Transaction::put`].
             pub fn put(&$($mut)? self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
                 let key = self.prefix.nonempty_key(key.as_ref())?;
-                self.source.write(&key, Some(value.as_ref()), None)
+                self.source.write(&key, Some((value.as_ref(), Expiry::Never)))
             }
 
             /// See [`Transaction::put_with_ttl`].
@@ -175,7 +181,23 @@ macro_rules! impl_for_transaction {
                 ttl: Duration,
             ) -> Result<()> {
                 let key = self.prefix.nonempty_key(key.as_ref())?;
-                self.source.write(&key, Some(value.as_ref()), Some(ttl))
+                self.source.write(&key, Some((value.as_ref(), Expiry::after(ttl)?)))
+            }
+
+            /// See [`Transaction::put_with_deadline`].
+            pub fn put_with_deadline(
+                &$($mut)? self,
+                key: impl AsRef<[u8]>,
+                value: impl AsRef<[u8]>,
+                deadline: SystemTime,
+            ) -> Result<()> {
+                let key = self.prefix.nonempty_key(key.as_ref())?;
+                self.source.write(&key, Some((value.as_ref(), Expiry::at(deadline)?)))
+            }
+
+            /// See [`Transaction::replace_value`].
+            pub fn replace_value(&$($mut)? self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
+                self.source.replace(&self.prefix.nonempty_key(key.as_ref())?, value.as_ref())
             }
 
             /// Deletes a key. Returns whether it existed.
@@ -241,6 +263,17 @@ impl KeyspaceView<&mut WriteBatch> {
     ) -> Result<()> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
         self.source.put_with_ttl(key, value, ttl)
+    }
+
+    /// See [`WriteBatch::put_with_deadline`].
+    pub fn put_with_deadline(
+        &mut self,
+        key: impl AsRef<[u8]>,
+        value: impl AsRef<[u8]>,
+        deadline: SystemTime,
+    ) -> Result<()> {
+        let key = self.prefix.nonempty_key(key.as_ref())?;
+        self.source.put_with_deadline(key, value, deadline)
     }
 
     /// See [`WriteBatch::delete`].

@@ -7,7 +7,8 @@ pub type CodecError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Converts the values of a [`TypedKeyspace`](crate::TypedKeyspace) to and from bytes.
 ///
-/// The integers, the floats, `bool`, `String`, `Vec<u8>`, `[u8; N]` and `()` are their own codecs. The `serde` feature adds `Cbor<T>`.
+/// The integers, the floats, `bool`, `String`, `Vec<u8>`, `[u8; N]` and `()` are their own codecs, and so are tuples
+/// of two to five codecs. The `serde` feature adds `Cbor<T>`.
 ///
 /// ```
 /// use std::borrow::Cow;

@@ -2,7 +2,7 @@
 
 use std::borrow::Borrow;
 use std::fmt;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use super::bounds::TypedBounds;
 use super::iter::TypedIter;
@@ -53,6 +53,15 @@ impl<K: TypedKey, V: ValueCodec, S: KeySource> TypedView<K, V, S> {
     /// Returns whether a key exists.
     pub fn contains_key(&self, key: impl AsKey<K>) -> Result<bool> {
         self.untyped.contains_key(self.schema.key(key))
+    }
+
+    /// Iterates over all pairs, in key order.
+    #[expect(
+        clippy::iter_not_returning_iterator,
+        reason = "it checks the keyspace first, like `range`"
+    )]
+    pub fn iter(&self) -> Result<TypedIter<K, V, S::Iter<'_>>> {
+        self.range(..)
     }
 
     /// See [`TypedKeyspace::range`](crate::TypedKeyspace::range).
@@ -118,6 +127,11 @@ macro_rules! impl_for_transaction {
                 self.untyped.ttl(self.schema.key(key))
             }
 
+            /// See [`Transaction::deadline`].
+            pub fn deadline(&self, key: impl AsKey<K>) -> Result<Option<SystemTime>> {
+                self.untyped.deadline(self.schema.key(key))
+            }
+
             /// See [`Transaction::put`].
             pub fn put(&$($mut)? self, key: impl AsKey<K>, value: &V::Input) -> Result<()> {
                 self.schema.check_put(&self.untyped, &self.untyped.source.put_types)?;
@@ -135,6 +149,24 @@ macro_rules! impl_for_transaction {
                 self.schema.check_put(&self.untyped, &self.untyped.source.put_types)?;
                 self.untyped
                     .put_with_ttl(self.schema.key(key), self.schema.value(value)?, ttl)
+            }
+
+            /// See [`Transaction::put_with_deadline`].
+            pub fn put_with_deadline(
+                &$($mut)? self,
+                key: impl AsKey<K>,
+                value: &V::Input,
+                deadline: SystemTime,
+            ) -> Result<()> {
+                self.schema.check_put(&self.untyped, &self.untyped.source.put_types)?;
+                self.untyped
+                    .put_with_deadline(self.schema.key(key), self.schema.value(value)?, deadline)
+            }
+
+            /// See [`Transaction::replace_value`].
+            pub fn replace_value(&$($mut)? self, key: impl AsKey<K>, value: &V::Input) -> Result<bool> {
+                self.untyped
+                    .replace_value(self.schema.key(key), self.schema.value(value)?)
             }
 
             /// Deletes a key. Returns whether it existed.
@@ -189,6 +221,17 @@ impl<K: TypedKey, V: ValueCodec> TypedView<K, V, &mut WriteBatch> {
     ) -> Result<()> {
         self.untyped
             .put_with_ttl(self.schema.key(key), self.schema.value(value)?, ttl)
+    }
+
+    /// See [`WriteBatch::put_with_deadline`].
+    pub fn put_with_deadline(
+        &mut self,
+        key: impl AsKey<K>,
+        value: &V::Input,
+        deadline: SystemTime,
+    ) -> Result<()> {
+        self.untyped
+            .put_with_deadline(self.schema.key(key), self.schema.value(value)?, deadline)
     }
 
     /// See [`WriteBatch::delete`].

@@ -35,6 +35,11 @@ impl Arena {
         }
     }
 
+    /// Whether copying `live_bytes` would free more than it copies, which bounds the cost per write.
+    pub(super) fn is_mostly_unused(&self, live_bytes: usize) -> bool {
+        self.bytes > 2 * live_bytes + MAX_BUFFER_BYTES
+    }
+
     /// Returns the buffer for `key`, with space for `len` more bytes.
     pub(super) fn reserve(&mut self, key: &[u8], len: usize) -> &mut BytesMut {
         let after = self.ranges.partition_point(|(first, _)| **first <= *key);

@@ -149,9 +149,14 @@ impl Ledger {
         self.retired.extend(retired);
     }
 
-    /// Releases the retired pages that no pin protects, and shortens the file if they were at its end. Returns whether
-    /// those were all.
-    pub(crate) fn collect(&mut self, pager: &Pager) -> bool {
+    /// Whether a pin may protect pages that were retired up to `generation`.
+    pub(crate) fn has_pin_before(&self, generation: u64) -> bool {
+        let mut pins = self.pins.iter().filter_map(Weak::upgrade);
+        pins.any(|pinned| *pinned < generation)
+    }
+
+    /// Releases the retired pages that no pin protects, and shortens the file if they were at its end.
+    pub(crate) fn collect(&mut self, pager: &Pager) {
         let pins = self.pins.iter().filter_map(Weak::upgrade);
         let pinned: Vec<u64> = pins.map(|generation| *generation).collect();
         let end_bytes = self.space.end_bytes();
@@ -172,7 +177,6 @@ impl Ledger {
             // A longer file only wastes space.
             drop(file.set_len(self.space.end_bytes()));
         }
-        self.retired.is_empty()
     }
 
     /// Writes zeros to the next free space from unit `from` on, and returns where to continue. Call it after a flush.

@@ -2,10 +2,14 @@
 
 use std::fmt::Debug;
 
-use varve_mvcc::{AsKey, Db, Error, Keyspace, TypedKey};
+use varve_mvcc::{AsKey, Db, Error, Keyspace, TypedKey, ValueCodec};
 
-/// `data` is two keys, the first after its length. Returns how often one of them was valid for a type.
+/// `data` is two keys, the first after its length, and also a tuple value. Returns how often one of them was valid for a type.
 pub(crate) fn try_keys(db: &Db, data: &[u8]) -> usize {
+    type Tuple = (String, (u8, bool), Vec<u8>);
+    if let Ok(value) = Tuple::decode(data) {
+        assert_eq!(Tuple::encode(&value).unwrap(), data);
+    }
     let (len, keys) = data.split_first().unwrap_or((&0, &[]));
     let keys = keys.split_at(keys.len().min(usize::from(*len))).into();
     let space = db.keyspace("any");

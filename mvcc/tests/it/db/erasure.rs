@@ -1,9 +1,13 @@
-//! After `compact` and `reclaim`, no file has a deleted key or value.
+//! After `compact`, and `erase` or `reclaim`, no file has a deleted key or value.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
-use varve_mvcc::{Db, EngineKind};
+use varve_backend::{Batch, Engine, Export, Reclaimed, Result, Sizes, Snapshot};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend_lsm::{LsmEngine, LsmOptions};
+use varve_mvcc::{Db, EngineKind, Error};
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs, durable};
 
 use super::support::{ENGINES, Fixture, PATH};
@@ -20,9 +24,9 @@ fn files_with_mark(disk: &SimFs, path: &Path) -> Vec<PathBuf> {
     Vec::from_iter(has_mark.then(|| path.to_owned()))
 }
 
-fn erase(db: &Db) -> varve_mvcc::Result<u64> {
+fn erase(db: &Db) -> varve_mvcc::Result<()> {
     db.compact(db.put("erased", "")?)?;
-    db.reclaim()
+    db.erase()
 }
 
 /// Searches what is durable and what is not, while the database is open.
@@ -105,7 +109,8 @@ fn a_snapshot_keeps_its_data_until_a_later_reclaim() {
         db.flush().unwrap();
         let snapshot = db.snapshot().unwrap();
         delete_marked(&db, 100, 2);
-        erase(&db).unwrap();
+        assert!(matches!(erase(&db), Err(Error::ErasureBlocked)));
+        db.reclaim().unwrap();
         for (key, value) in rows(100, 2) {
             assert_eq!(snapshot.get(key).unwrap().unwrap(), value);
         }
@@ -209,10 +214,71 @@ fn a_stale_attachment_and_a_short_read_prevent_no_erasure() {
     let index = || fixture.disk.read(&Path::new(PATH).join("index")).unwrap();
     let (snapshot, slots) = (db.snapshot().unwrap(), index()[..8192].to_vec());
     std::thread::scope(|scope| {
-        scope.spawn(|| erase(&db).unwrap());
+        db.compact(db.put("erased", "").unwrap()).unwrap();
+        scope.spawn(|| db.reclaim().unwrap());
         varve_testkit::wait_for("a checkpoint", || (index()[..8192] != slots).then_some(()));
         drop(snapshot);
     });
     db.close().unwrap();
     assert!(files_with_mark(&fixture.disk, &Path::new(PATH).join("index")).is_empty());
+}
+
+/// It has only the required methods, and `inner` if the flag is set.
+#[derive(Debug)]
+struct Wrapper(Arc<dyn Engine>, bool);
+
+impl Engine for Wrapper {
+    fn snapshot(&self) -> Result<Arc<dyn Snapshot>> {
+        self.0.snapshot()
+    }
+
+    fn commit(&self, batch: &Batch) -> Result<()> {
+        self.0.commit(batch)
+    }
+
+    fn sizes(&self) -> Sizes {
+        self.0.sizes()
+    }
+
+    fn export(&self) -> Result<Box<dyn Export>> {
+        self.0.export()
+    }
+
+    fn reclaim(&self) -> Result<Reclaimed> {
+        self.0.reclaim()
+    }
+
+    fn inner(&self) -> Option<&dyn Engine> {
+        self.1.then_some(&*self.0)
+    }
+}
+
+#[test]
+fn a_wrapped_engine_erases_or_says_that_it_cannot() {
+    for (kind, has_inner) in ENGINES.into_iter().flat_map(|it| [(it, true), (it, false)]) {
+        let fixture = Fixture::new(kind).paging(true);
+        let (fs, path) = (fixture.disk.shared(), Path::new(PATH).join("db"));
+        durable::create_dir_all(&*fs, PATH.as_ref(), 0o700).unwrap();
+        let engine: Arc<dyn Engine> = match kind {
+            EngineKind::Btree => {
+                Arc::new(BtreeEngine::open(fs, path, BtreeOptions::default()).unwrap())
+            }
+            _ => Arc::new(LsmEngine::open(fs, path, LsmOptions::default()).unwrap()),
+        };
+        let db = fixture
+            .options()
+            .open_engine(Arc::new(Wrapper(engine, has_inner)))
+            .unwrap();
+        load(&db, 300, 2);
+        delete_marked(&db, 300, 2);
+        if has_inner {
+            erase(&db).unwrap();
+            assert_erased(&fixture);
+        } else {
+            let error = erase(&db).unwrap_err().to_string();
+            assert_eq!(error, "not supported by this engine: erasing deleted data");
+            db.reclaim().unwrap();
+        }
+        assert_others_remain(&db, 300, 2);
+    }
 }

@@ -454,3 +454,40 @@ fn a_custom_key_rejects_what_it_cannot_convert() {
     let first_key = letters.range(..).unwrap().keys().next();
     assert_eq!(first_key.unwrap().unwrap(), Letter('a'));
 }
+
+#[test]
+fn tuples_are_values_and_a_whole_keyspace_can_be_iterated_and_watched() {
+    type Row = (String, (u16, ()), Vec<u8>);
+    assert_eq!(
+        <Row as varve_mvcc::ValueCodec>::NAME,
+        "(str,(u16,()),bytes)"
+    );
+    let db = Db::in_memory().unwrap();
+    let table = db.keyspace("a").typed::<(u8, u8), Row>();
+    let mut watcher = table.watch_all().unwrap();
+    let row: Row = ("x".into(), (258, ()), vec![9]);
+    db.keyspace("b").put("other", "").unwrap();
+    table.put((1, 2), &row).unwrap();
+    let event = watcher.next().unwrap().unwrap();
+    assert_eq!(
+        table.decode_event(&event).unwrap(),
+        ((1, 2), Some(row.clone()))
+    );
+    let pairs: Vec<_> = table.iter().unwrap().map(Result::unwrap).collect();
+    assert_eq!(pairs, [((1, 2), row)]);
+
+    let stored = event.value().unwrap();
+    assert_eq!(stored[..], *b"\0\0\0\x01x\0\0\0\x06\0\0\0\x02\x01\x02\x09");
+    for len in 0..stored.len() - 1 {
+        table.untyped().put(event.key(), &stored[..len]).unwrap();
+        assert!(
+            matches!(table.get((1, 2)), Err(Error::Decode { .. })),
+            "{len}"
+        );
+    }
+    let swapped = db
+        .keyspace("a")
+        .typed::<(u8, u8), (Vec<u8>, (u16, ()), String)>();
+    assert!(matches!(swapped.iter(), Err(Error::WrongType { .. })));
+    assert!(matches!(swapped.watch_all(), Err(Error::WrongType { .. })));
+}

@@ -14,6 +14,8 @@ use crate::dump_db::user::User;
 
 /// The ID that ties an embedded database to its log.
 pub(in crate::dump_db) const META_SESSION: &str = "varveSession";
+/// The ages of an embedded database's revisions.
+const META_RETENTION: &str = "varveRetention";
 
 /// A row of the `key` bucket.
 #[derive(Clone, Debug)]
@@ -88,6 +90,7 @@ pub(crate) fn is_valid(bucket: Bucket, key: &[u8], value: &Bytes) -> bool {
             schema::META_SCHEDULED_COMPACT | schema::META_FINISHED_COMPACT => {
                 RowKey::decode(value).is_ok()
             }
+            META_RETENTION => value.len().is_multiple_of(16),
             schema::META_CONF_STATE => is_json_object(value),
             schema::META_STORAGE_VERSION => is_version(value),
             _ => false,
