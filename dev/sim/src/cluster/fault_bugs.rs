@@ -23,6 +23,8 @@ pub enum FaultBug {
     UnvalidatedProposal,
     /// `varve recover --follow` does not record the cluster that an empty member must join.
     FollowForgotten,
+    /// A rejected snapshot is reported as delivered, so the leader sends the next one without a pause.
+    RejectionIgnored,
 }
 
 impl FaultBug {

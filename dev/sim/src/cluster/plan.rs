@@ -122,6 +122,8 @@ pub enum Action {
     Stop { at: Who, down: u64 },
     /// A member's disk has so many bytes left.
     FillDisk { at: Who, spare: u64 },
+    /// A member has space for its log, but not for a snapshot, until the faults end.
+    RejectSnapshots { at: Who },
     /// A member's machine loses power, after `ops` more operations on its disk if that is not 0.
     Crash {
         at: Who,
@@ -195,6 +197,7 @@ impl fmt::Display for Action {
             Action::Kill { at, down } => write!(f, "{at} is killed, restarts after {down}"),
             Action::Stop { at, down } => write!(f, "{at} shuts down, restarts after {down}"),
             Action::FillDisk { at, spare } => write!(f, "{at} has {spare} bytes of disk left"),
+            Action::RejectSnapshots { at } => write!(f, "{at} has no space for a snapshot"),
             Action::Crash {
                 at,
                 ops,

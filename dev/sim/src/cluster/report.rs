@@ -85,6 +85,8 @@ stats! {
     snapshots_sent: "snapshots sent",
     /// Snapshots that arrived whole.
     snapshots_received: "snapshots received",
+    /// Snapshots that their receiver had no space for.
+    snapshots_rejected: "snapshots rejected",
     /// Requests to peer URLs and their responses.
     peer_requests: "peer messages",
     /// Raft threads that were descheduled after a send.

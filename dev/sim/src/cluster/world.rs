@@ -9,6 +9,7 @@
 
 mod act;
 mod archive;
+mod backoff;
 mod corruption;
 mod heal;
 mod histories;
@@ -115,6 +116,7 @@ pub(super) struct World<'a> {
     visits: u64,
     /// The member that was wiped, until it is a voter again.
     lost: Option<u64>,
+    backoff: backoff::Backoff,
     sites: sites::Sites,
     recovery: recovery::Recovery,
     archive: archive::Archiving,
@@ -145,6 +147,7 @@ impl<'a> World<'a> {
             handing_over: 0,
             visits: 0,
             lost: None,
+            backoff: backoff::Backoff::default(),
             sites: sites::Sites::default(),
             recovery: recovery::Recovery::default(),
             archive: archive::Archiving::new(plan.seed),

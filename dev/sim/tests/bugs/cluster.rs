@@ -57,6 +57,7 @@ bugs! {
     a_learner_read_without_read_index: LearnerReadWithoutIndex, Faults, 145, "linearizable reads:";
     a_watch_that_outlives_a_partition: WatchOutlivesPartition, Faults, 150, "stale watch";
     endless_transfers: EndlessTransfers, Faults, 4, "does not settle";
+    a_rejected_snapshot_that_is_retried_at_once: RejectionIgnored, Faults, 7, "does not back off";
     an_unvalidated_proposal: UnvalidatedProposal, Faults, 0, "not canonical";
     a_checkpoint_that_ends_a_renewed_lease: RenewalKeepsCheckpoint, Faults, 0, "ended early";
     a_local_learner_limit: LocalLearnerLimit, Faults, 6, "a different configuration";

@@ -64,6 +64,7 @@ fn faults_violate_nothing_and_reach_every_part() {
         (stats.lease_handovers, SEEDS / 10),
         (stats.crashes_ahead_of_wal, SEEDS / 20),
         (stats.snapshots_received, SEEDS / 2),
+        (stats.snapshots_rejected, 1),
     ];
     for (seen, least) in enough {
         assert!(seen >= least, "{seen} < {least}: {stats}");

@@ -87,4 +87,12 @@ pub(super) fn draw(seed: u64, settings: &mut Settings, end: u64, actions: &mut V
             }
         }
     }
+    // The member falls behind, and cannot catch up.
+    if rng.chance(40) {
+        let numbers = &mut settings.numbers;
+        (numbers.snapshot_count, numbers.catch_up_entries) = (8, 0);
+        let (at, down) = (Who::Slot(rng.between(1, settings.members)), end / 3);
+        push(10 * TICK, Action::RejectSnapshots { at });
+        push(10 * TICK, Action::Kill { at, down });
+    }
 }

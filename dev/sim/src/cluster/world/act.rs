@@ -103,6 +103,10 @@ impl World<'_> {
                 self.fill_disk(self.resolve(at), spare);
                 Ok(())
             }
+            Action::RejectSnapshots { at } => {
+                self.backoff.rejecting.insert(self.resolve(at));
+                Ok(())
+            }
             Action::Crash {
                 at,
                 ops,

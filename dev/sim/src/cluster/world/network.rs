@@ -135,12 +135,17 @@ impl World<'_> {
             return Ok(());
         };
         let is_snapshot = state.is_some();
+        let is_rejected = is_snapshot && self.rejects_snapshots(to);
         let has_database = state.is_none_or(|(index, state)| {
-            state.is_some_and(|state| member.receive_database(index, state))
+            !is_rejected && state.is_some_and(|state| member.receive_database(index, state))
         });
         let (sender, receiver) = (message.from, message.to);
+        let term = message.term;
         // A full mailbox loses messages, as networks do.
         let received = has_database.then(|| member.host().receive(packet.message));
+        if is_rejected {
+            self.check_backoff(from, term, receiver)?;
+        }
         self.stats.delivered += 1;
         if let Some(running) = self.running_mut(to) {
             running.remotes.insert(sender, from);
@@ -157,7 +162,10 @@ impl World<'_> {
             .filter(|_| self.slot(from).start == packet.start)
         {
             if is_snapshot {
-                member.host().report_snapshot(receiver, has_database);
+                let is_ignored = self.plan.bug == Some(FaultBug::RejectionIgnored);
+                member
+                    .host()
+                    .report_snapshot(receiver, has_database || is_ignored);
             }
             if matches!(received, Some(Err(ReceiveError::Removed))) {
                 member.host().removed_by(receiver);
