@@ -2,7 +2,7 @@
 //!
 //! The key decides wherever it can, because a value may be encrypted, and a deletion has none. After the API server's
 //! prefix, a key is `[GROUP/]RESOURCE/[NAMESPACE/]NAME`. Most built-in resources have no group there.
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 
 use crate::header::identify;
@@ -63,6 +63,8 @@ pub struct Filter {
     namespace: Option<String>,
     /// Whether a custom resource, by group and plural, has a wanted kind, as one of its values has shown.
     learned: HashMap<(String, String), bool>,
+    /// The directories that are known to be resources, because they are built in or a value has shown it.
+    confirmed: HashSet<String>,
     undecided: BTreeMap<Vec<u8>, Undecided>,
 }
 
@@ -87,7 +89,10 @@ impl Filter {
         if !self.is_set() {
             return Ok(true);
         }
-        let Some(path) = self.path(key).filter(|path| !path.may_be_shifted(value)) else {
+        let Some(path) = self
+            .path(key)
+            .filter(|path| !self.may_be_shifted(path, value))
+        else {
             // A key without a slash, such as `compact_rev_key`, is no resource under any prefix.
             let is_other_data =
                 !key.contains(&b'/') || value.is_some_and(|value| identify(value).is_none());
@@ -187,6 +192,20 @@ impl Filter {
         ))
     }
 
+    /// Under too short a prefix, `registry/namespaces/shop` looks like an object of `registry` in a namespace.
+    fn may_be_shifted(&mut self, path: &Path<'_>, value: Option<&[u8]>) -> bool {
+        let is_resource = |name: &str| is_built_in(resource_in(name), None);
+        if path.group.is_some() || self.confirmed.contains(path.resource) {
+            return false;
+        }
+        let kind = || Some(value.and_then(identify)?.ok()?.kind.to_ascii_lowercase());
+        if is_resource(path.resource) || kind().is_some_and(|kind| plural(&kind) == path.resource) {
+            self.confirmed.insert(path.resource.to_owned());
+            return false;
+        }
+        path.namespace.is_some_and(is_resource)
+    }
+
     fn path<'a>(&self, key: &'a [u8]) -> Option<Path<'a>> {
         // The API server adds a missing first slash to its --etcd-prefix.
         let path = (key.strip_prefix(&*self.prefix))
@@ -209,18 +228,6 @@ impl Filter {
             resource,
             namespace,
         })
-    }
-}
-
-impl Path<'_> {
-    /// Under too short a prefix, `registry/namespaces/shop` looks like an object of `registry` in a namespace.
-    fn may_be_shifted(&self, value: Option<&[u8]>) -> bool {
-        let is_resource = |name: &str| is_built_in(resource_in(name), None);
-        let header = || value.and_then(identify)?.ok();
-        self.group.is_none()
-            && !is_resource(self.resource)
-            && self.namespace.is_some_and(is_resource)
-            && header().is_none_or(|it| plural(&it.kind.to_ascii_lowercase()) != self.resource)
     }
 }
 

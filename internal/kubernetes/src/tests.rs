@@ -433,6 +433,9 @@ fn too_short_a_prefix_hides_no_cluster_scoped_object() {
         let decided = Filter::new(b"/", &[], Some("shop")).decide(key.as_bytes(), value);
         assert_eq!(decided, expected, "{key}");
     }
+    let mut filter = Filter::new(b"/", &[], Some("jobs"));
+    assert_eq!(filter.decide(b"/routes/shop/a", Some(route)), Ok(false));
+    assert_eq!(filter.decide(b"/routes/jobs/a", None), Ok(true));
 }
 
 #[test]
