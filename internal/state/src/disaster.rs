@@ -215,6 +215,13 @@ impl Chosen<'_> {
             let is_included = |last: Position| {
                 is_whole && last.index <= end || candidate.includes(last, sources) == Some(true)
             };
+            if source.is_unreadable {
+                notes.push(format!(
+                    "Warning: {} is unreadable, and may have writes that the result lacks.",
+                    source.name
+                ));
+                continue;
+            }
             let mut ends = source.ends().peekable();
             if ends.peek().is_none() || ends.all(is_included) {
                 continue;

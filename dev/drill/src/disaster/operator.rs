@@ -62,6 +62,9 @@ fn planned_end(plan: &str) -> Option<Position> {
 /// The sources after `--use` in the first option that a stop offers.
 fn offered(output: &str) -> Option<Vec<String>> {
     let offer = output.lines().next_back()?.rsplit_once(" pass --use")?.1;
+    if offer.starts_with(" SOURCE") {
+        return None;
+    }
     let words = shlex::split(&offer.split(", or else").next()?.replace("--use=", "--use "))?;
     let names = words.iter().filter(|word| *word != "--use");
     Some(
@@ -215,7 +218,7 @@ impl<'a> Operator<'a> {
             (status, output) = print_plan(cluster, at, &args)?;
         }
         let lacks_data =
-            ["no source has usable data", "name another source"].map(|it| output.contains(it));
+            ["no source has usable data", "for another source"].map(|it| output.contains(it));
         if status.code() == Some(1) && lacks_data.contains(&true) {
             return Ok(None);
         }

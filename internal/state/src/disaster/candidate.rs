@@ -92,6 +92,16 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
             found.push(candidate(method, None, (start.term, start.index)));
         }
     }
+    // A WAL that continues a database needs no second candidate, which would rank and be offered without it.
+    let is_sound = |it: &&Candidate| it.doubt.is_none();
+    let continued: Vec<_> = found
+        .iter()
+        .filter(is_sound)
+        .map(|it| (it.wal, it.log_end))
+        .collect();
+    found.retain(|it| {
+        it.method != Method::Wal || is_sound(&it) || !continued.contains(&(it.wal, it.log_end))
+    });
     for (at, wal) in wals() {
         let is_used = |it: &Candidate| it.wal == Some(at);
         if !found.iter().any(is_used) {

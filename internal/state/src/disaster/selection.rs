@@ -4,10 +4,6 @@ use super::choice::{self, Facts, Relation, Stop};
 use super::{Chosen, Survey, is_url};
 use crate::directory::shell;
 
-const NO_DATA: &str = "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member \
-    that has data, or add a snapshot, a copy of a data directory or an archive URL as an argument. `varveutl salvage` creates a \
-    snapshot from a corrupt database";
-
 impl Survey<'_> {
     /// Returns the reason for the operator if no data can be chosen.
     pub fn choose(&self) -> Result<Chosen<'_>, String> {
@@ -20,10 +16,10 @@ impl Survey<'_> {
         let mut named = self.stray_wals().filter(|_| !self.request.only.is_empty());
         match named.find(|it| it.log_end > candidate.log_end) {
             Some(wal) => Err(format!(
-                "nothing proves that {} continues {}. To go without that WAL, pass {}",
+                "nothing proves that {} continues {}. To go without that WAL, {}",
                 wal.describe(sources),
                 candidate.describe(sources),
-                self.use_flags(candidate.sources())
+                self.advice(candidate.sources())
             )),
             None => Ok(Chosen {
                 survey: self,
@@ -41,16 +37,22 @@ impl Survey<'_> {
         {
             return Err("--to-time, --to-revision and --timeline need an archive as the only source. To return to a snapshot, pass --use FILE".to_owned());
         }
-        if let Some(source) = sources.iter().find(|it| it.is_allowed && it.is_unreadable) {
-            let others = self.use_flags(self.readable_sources());
-            let alternative = match &*others {
-                "" => ", or name another source with --use SOURCE".to_owned(),
-                _ if request.only.is_empty() => format!(". To go without it, pass {others}"),
-                _ => format!(". To go without it, replace your --use flags with {others}"),
+        let unreadable = sources
+            .iter()
+            .filter(|it| it.is_allowed && it.is_unreadable);
+        let names: Vec<_> = unreadable.map(|it| it.name.as_str()).collect();
+        if !names.is_empty() {
+            let alternative = match self.readable_sources().next() {
+                Some(_) => format!(
+                    ". To go without that data, {}",
+                    self.advice(self.readable_sources())
+                ),
+                None if request.wants_archive() => String::new(),
+                None => format!(", or {} --use SOURCE for another source", self.pass()),
             };
             return Err(format!(
                 "failed to read {}, which may have the latest writes. Fix the cause{alternative}",
-                source.name
+                names.join(" and ")
             ));
         }
         match self
@@ -60,8 +62,8 @@ impl Survey<'_> {
         {
             Some(text) if !request.is_deliberate() => Err(format!(
                 "{text}. If a volume is not mounted, mount it. If the WAL is elsewhere, add its directory as an argument. \
-                 To go without it, pass {}",
-                self.use_flags(self.readable_sources())
+                 To go without it, {}",
+                self.advice(self.readable_sources())
             )),
             _ => Ok(()),
         }
@@ -90,19 +92,28 @@ impl Survey<'_> {
 
     fn explain(&self, stop: Stop) -> String {
         let name = |at: usize| self.candidates[at].describe(&self.sources);
-        let option = |at: usize| self.use_flags(self.candidates[at].sources());
+        let advice = |at: usize| self.advice(self.candidates[at].sources());
         match stop {
-            Stop::NoData => NO_DATA.to_owned(),
+            Stop::NoData => format!(
+                "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member that has data, \
+                 or add a snapshot, a copy of a data directory or an archive URL {}. `varveutl salvage` creates a snapshot \
+                 from a corrupt database",
+                if self.request.only.is_empty() {
+                    "as an argument"
+                } else {
+                    "with --use"
+                }
+            ),
             Stop::Superseded(at) => format!(
-                "a later recovery or restore has abandoned the history of {}. To return to it, pass {}",
+                "a later recovery or restore has abandoned the history of {}. To return to it, {}",
                 name(at),
-                option(at)
+                advice(at)
             ),
             Stop::Doubtful(at) => format!(
-                "the latest data is {}, but {}. To accept it, pass {}",
+                "the latest data is {}, but {}. To accept it, {}",
                 name(at),
                 self.candidates[at].doubt.as_deref().unwrap_or_default(),
-                option(at)
+                advice(at)
             ),
             // A database of etcd 3.4 has no term, so it ranks last although it may be ahead.
             Stop::Conflict(best, other, Relation::Behind)
@@ -123,13 +134,26 @@ impl Survey<'_> {
                         .sources()
                         .any(|at| rival.sources().all(|it| it != at));
                 let alternative = if is_option {
-                    format!(", or else {}", option(other))
+                    format!(", or else {}", self.use_flags(rival.sources()))
                 } else {
                     String::new()
                 };
-                format!("{conflict}. To choose, pass {}{alternative}", option(best))
+                format!("{conflict}. To choose, {}{alternative}", advice(best))
             }
         }
+    }
+
+    /// `--use` flags add up, so any earlier ones would lead to the same stop.
+    fn pass(&self) -> &'static str {
+        if self.request.only.is_empty() {
+            "pass"
+        } else {
+            "remove your --use flags and pass"
+        }
+    }
+
+    fn advice(&self, sources: impl Iterator<Item = usize>) -> String {
+        format!("{} {}", self.pass(), self.use_flags(sources))
     }
 
     fn use_flags(&self, sources: impl Iterator<Item = usize>) -> String {

@@ -12,7 +12,7 @@ use crate::config::{Config, EngineKind, InitialCluster};
 
 /// Equal IDs do not prove a common history, so only one command that reads all files can compare members safely.
 const COMPARISON: &str = "If one has any files that are not among the sources above, copy its data and WAL directories here, and \
-    print a new plan with them as further arguments. If you cannot copy them, print a plan on each, and apply only the one with the \
+    print a new plan with them as further arguments, each after --use if this command has that flag. If you cannot copy them, print a plan on each, and apply only the one with the \
     highest term, then index. That can lose writes if a plan fails, or after any earlier recovery, restore or forced start.";
 
 pub(super) struct Report<'a> {
@@ -180,17 +180,19 @@ impl<'a> Report<'a> {
                 "Warning: a snapshot does not name its cluster, so nothing shows that the recovered data includes this member's."
                     .to_owned()
             }),
-            // A rewind to a revision has no position, and a database of etcd 3.4 no term.
-            _ if term > 0 && own > (term, index) => Some(format!(
-                "Warning: this member's log goes on to term {}, index {}, and the recovered data ended at term {term}, index {index}.",
-                own.0, own.1
-            )),
-            // A restore keeps the cluster ID, but resets the log.
-            _ if revision > recovery.source_revision => Some(format!(
-                "Warning: this member has served revision {revision}, and the recovered data ended at revision {}.",
-                recovery.source_revision
-            )),
-            _ => None,
+            _ => {
+                // A rewind to a revision has no position, and a database of etcd 3.4 no term.
+                let log = (term > 0 && own > (term, index)).then(|| format!(
+                    "Warning: this member's log goes on to term {}, index {}, and the recovered data ended at term {term}, index {index}.",
+                    own.0, own.1
+                ));
+                // A restore keeps the cluster ID, but resets the log, so only the revisions may be comparable.
+                let served = (revision > recovery.source_revision).then(|| format!(
+                    "Warning: this member has served revision {revision}, and the recovered data ended at revision {}.",
+                    recovery.source_revision
+                ));
+                log.into_iter().chain(served).reduce(|log, served| format!("{log} {served}"))
+            }
         }
     }
 

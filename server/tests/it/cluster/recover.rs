@@ -1,5 +1,6 @@
 //! `varve recover`, with the members' own flags and the commands that it prints.
 mod follow;
+mod stops;
 mod unserved;
 
 use std::path::{Path, PathBuf};
@@ -397,44 +398,6 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
         wal.join("before-recovery-1/0000000000000000-0000000000000000.wal")
             .is_file()
     );
-}
-
-#[test]
-fn a_fork_or_an_unreadable_source_is_left_to_the_operator() {
-    let mut group = cluster(1, false, &[]);
-    let (own, fork) = (
-        group.seats[0].data_dir.clone(),
-        group.dir.path().join("fork"),
-    );
-    group.seats[0].stop();
-    copy_dir(&own, &fork);
-    // An older copy is no fork.
-    group.restart(0);
-    group.ctl(&[0], &["put", "side", "own"]);
-    group.seats[0].stop();
-    assert!(plan(&group, 0, &["fork"], 0).contains(&format!("Use {}", own.display())));
-
-    group.seats[0].data_dir.clone_from(&fork);
-    group.restart(0);
-    group.ctl(&[0], &["put", "side", "fork"]);
-    group.seats[0].stop();
-    group.seats[0].data_dir = own;
-    refuses(&group, 0, &["fork"], "belong to different histories");
-    let stopped = refuses(&group, 0, &["missing.db"], "failed to read");
-    let (_, flags) = stopped.split_once("To go without it, pass --use").unwrap();
-    assert!(
-        flags.contains("$(m0)") && !flags.contains("missing.db"),
-        "{flags}"
-    );
-    refuses(&group, 0, &["--use=missing.db"], "name another source");
-    refuses(
-        &group,
-        0,
-        &[&format!("--archive={}", archive_url(&group))],
-        "failed to read file://",
-    );
-    recover(&mut group, &["--use", "fork"]);
-    assert_eq!(value(&group, 0, "side"), "fork");
 }
 
 #[test]

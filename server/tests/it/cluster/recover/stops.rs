@@ -1,0 +1,84 @@
+//! The flags that a stop offers lead to a plan that says what it gives up.
+use super::*;
+
+#[test]
+fn a_fork_or_an_unreadable_source_is_left_to_the_operator() {
+    let mut group = cluster(1, false, &[]);
+    let (own, fork) = (
+        group.seats[0].data_dir.clone(),
+        group.dir.path().join("fork"),
+    );
+    group.seats[0].stop();
+    copy_dir(&own, &fork);
+    // An older copy is no fork.
+    group.restart(0);
+    group.ctl(&[0], &["put", "side", "own"]);
+    group.seats[0].stop();
+    assert!(plan(&group, 0, &["fork"], 0).contains(&format!("Use {}", own.display())));
+
+    group.seats[0].data_dir.clone_from(&fork);
+    group.restart(0);
+    group.ctl(&[0], &["put", "side", "fork"]);
+    group.seats[0].stop();
+    group.seats[0].data_dir = own;
+    refuses(&group, 0, &["fork"], "belong to different histories");
+    let stopped = refuses(&group, 0, &["missing.db"], "failed to read");
+    let (_, flags) = stopped
+        .split_once("To go without that data, pass --use")
+        .unwrap();
+    assert!(
+        flags.contains("$(m0)") && !flags.contains("missing.db"),
+        "{flags}"
+    );
+    refuses(&group, 0, &["--use=missing.db"], "for another source");
+    refuses(
+        &group,
+        0,
+        &[&format!("--archive={}", archive_url(&group))],
+        "failed to read file://",
+    );
+    recover(&mut group, &["--use", "fork"]);
+    assert_eq!(value(&group, 0, "side"), "fork");
+}
+
+#[test]
+fn each_offer_is_complete_and_the_plan_warns_of_what_it_skips() {
+    let dir = crate::harness::scratch();
+    let wal = dir.path().join("wal");
+    let mut group = cluster(1, false, &[&format!("--wal-dir={}", wal.display())]);
+    let own = group.seats[0].data_dir.clone();
+    let [data_copy, wal_copy] = ["fork", "fork-wal"].map(|name| group.dir.path().join(name));
+    group.seats[0].stop();
+    copy_dir(&own, &data_copy);
+    copy_dir(&wal, &wal_copy);
+    group.restart(0);
+    for _ in 0..10 {
+        group.ctl(&[0], &["put", "side", "own"]);
+    }
+    group.seats[0].stop();
+    let flags = std::mem::replace(
+        &mut group.flags,
+        vec![format!("--wal-dir={}", wal_copy.display())],
+    );
+    group.seats[0].data_dir.clone_from(&data_copy);
+    // Elections raise its term above the other side's, which has the higher revision.
+    for _ in 0..2 {
+        group.restart(0);
+        group.ctl(&[0], &["put", "side", "fork"]);
+        group.seats[0].stop();
+    }
+    (group.seats[0].data_dir, group.flags) = (own.clone(), flags);
+
+    let stopped = refuses(&group, 0, &["one.db", "two.db"], "one.db and ");
+    assert!(stopped.contains("two.db, which may have"), "{stopped}");
+    let planned = plan(&group, 0, &["one.db", "--use", text(&own)], 0);
+    assert!(
+        planned.contains("one.db is unreadable, and may have writes"),
+        "{planned}"
+    );
+
+    let fork = format!("--use {} --use {}", data_copy.display(), wal_copy.display());
+    refuses(&group, 0, &["fork", "fork-wal"], &fork);
+    let both = ["--use", text(&own), "--use", "fork", "--use", "fork-wal"];
+    refuses(&group, 0, &both, "remove your --use flags and pass");
+}
