@@ -215,9 +215,12 @@ impl Chosen<'_> {
             let is_included = |last: Position| {
                 is_whole && last.index <= end || candidate.includes(last, sources) == Some(true)
             };
-            if source.is_unreadable {
+            if source.misses_wal_among(sources) {
+                notes.push(format!("Warning: no source is known to be the WAL of {}, which would have its latest writes.", source.name));
+            }
+            if let Some(damage) = source.damage {
                 notes.push(format!(
-                    "Warning: {} is unreadable, and may have writes that the result lacks.",
+                    "Warning: {} {damage}, and may have writes that the result lacks.",
                     source.name
                 ));
                 continue;
@@ -240,15 +243,13 @@ impl Chosen<'_> {
                 ));
             }
         }
-        // `--use` accepts these, but the operator may have passed it for another reason.
+        // `--use` accepts a doubt, but the operator may have passed it for another reason.
         notes.extend(
             candidate
                 .doubt
                 .iter()
                 .map(|doubt| format!("Warning: {doubt}.")),
         );
-        let without_wal = (self.survey.candidates.iter()).filter_map(|it| it.missing_wal(sources));
-        notes.extend(without_wal.map(|text| format!("Warning: {text}.")));
         if candidate.method == Method::Member {
             notes.extend(
                 self.base()

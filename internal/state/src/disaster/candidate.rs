@@ -198,17 +198,6 @@ impl Candidate {
         [base].into_iter().chain(wal.filter(|wal| *wal != base))
     }
 
-    /// Says so if it is a member's database, and no source has the WAL.
-    pub(super) fn missing_wal(&self, sources: &[Source]) -> Option<String> {
-        let base = &sources[self.base];
-        (self.wal.is_none() && base.lacks_wal).then(|| {
-            format!(
-                "{} has a database, but no WAL, which would have the latest writes",
-                base.name
-            )
-        })
-    }
-
     pub(super) fn is_unserved(&self, sources: &[Source]) -> bool {
         sources[self.base].unserved.is_some()
     }

@@ -55,14 +55,12 @@ impl Survey<'_> {
                 names.join(" and ")
             ));
         }
-        match self
-            .candidates
-            .iter()
-            .find_map(|it| it.missing_wal(sources))
-        {
-            Some(text) if !request.is_deliberate() => Err(format!(
-                "{text}. If a volume is not mounted, mount it. If the WAL is elsewhere, add its directory as an argument. \
-                 To go without it, {}",
+        let lacks_wal = |it: &&Candidate| it.wal.is_none() && sources[it.base].lacks_wal;
+        match self.candidates.iter().find(lacks_wal) {
+            Some(candidate) if !request.is_deliberate() => Err(format!(
+                "{} has a database, but no WAL, which would have the latest writes. If a volume is not mounted, mount it. If the WAL is \
+                 elsewhere, add its directory as an argument. To go without it, {}",
+                sources[candidate.base].name,
                 self.advice(self.readable_sources())
             )),
             _ => Ok(()),

@@ -36,7 +36,7 @@ use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
 use crate::replay::{Log, Role, Scratch, Segments, Stored};
-use crate::side_file::Contents;
+use crate::side_file::{Contents, SideFile};
 
 type Failure = Box<dyn Error>;
 
@@ -81,6 +81,10 @@ pub struct Source {
     pub(super) doubt: Option<String>,
     /// Whether it is a data directory with a database, but no WAL.
     pub(super) lacks_wal: bool,
+    /// The cluster ID and the member ID of that WAL, if the directory records them.
+    missing_wal_ids: Option<[u64; 2]>,
+    /// Why it could not be read to its end. Nothing can then prove that a result has all of its writes.
+    pub(super) damage: Option<&'static str>,
     pub(super) warnings: Vec<String>,
     pub(super) loses_v2_keys: bool,
     pub(super) bytes: u64,
@@ -156,7 +160,7 @@ impl Source {
 
     pub(super) fn fail(&mut self, error: &dyn std::fmt::Display) {
         self.findings.push(format!("unreadable: {error}"));
-        self.is_unreadable = true;
+        (self.is_unreadable, self.damage) = (true, Some("is unreadable"));
     }
 
     fn read_path(&mut self, request: &Request, found: &Located) -> Result<(), Failure> {
@@ -277,6 +281,7 @@ impl Source {
             self.findings
                 .push(format!("WAL: none in {}", absolute(&dir.wal).display()));
             self.lacks_wal = true;
+            self.missing_wal_ids = SideFile::IDENTITY.read(fs, dir)?.found();
         }
         self.is_wal_dir = !has_snap;
         if let Some(database) = &self.database {
@@ -322,6 +327,7 @@ impl Source {
         match check() {
             Err(error) if error.is_database_damage() => {
                 self.findings.push(format!("database: corrupt: {error}"));
+                self.damage = Some("has a corrupt database");
                 Ok(StoredState::read(database, false)?.fingerprint)
             }
             checked => checked.map(|()| None),
@@ -403,6 +409,11 @@ impl Source {
                 outline.committed()
             ));
         }
+        // A whole WAL has every entry that its database has applied.
+        self.damage = match end {
+            End::Clean | End::Torn(_) => self.damage.filter(|_| last.is_none()),
+            End::Hole(_) | End::Corrupt(_) => Some("has a corrupt WAL"),
+        };
         match end {
             End::Clean | End::Torn(_) => {}
             End::Hole(tail) => self.findings.push(format!(
@@ -447,6 +458,15 @@ impl Source {
 
     pub fn is_empty(&self) -> bool {
         self.findings == [EMPTY]
+    }
+
+    /// Whether it lacks its WAL, and none of `sources` is known to be that. Another member's may end earlier.
+    pub(super) fn misses_wal_among(&self, sources: &[Self]) -> bool {
+        let wals = sources
+            .iter()
+            .filter_map(|it| it.wal.as_ref()?.scan.metadata.as_ref());
+        let mut ids = wals.map(|wal| [wal.cluster_id, wal.node_id]);
+        self.lacks_wal && !ids.any(|ids| Some(ids) == self.missing_wal_ids)
     }
 
     pub(super) fn has_wal(&self) -> bool {

@@ -380,7 +380,7 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
 
     std::fs::rename(&wal, &hidden).unwrap();
     refuses(&group, 0, &[], "has a database, but no WAL");
-    assert!(plan(&group, 0, &own, 0).contains("has a database, but no WAL"));
+    assert!(plan(&group, 0, &own, 0).contains("no source is known to be the WAL"));
     std::fs::rename(&hidden, &wal).unwrap();
     let part = snap(&group);
     assert!(
@@ -388,7 +388,7 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
     );
     assert!(flip(&wal) > 0);
     let planned = plan(&group, 0, &[text(&wal)], 0);
-    assert!(planned.contains("WAL: corrupt"), "{planned}");
+    assert!(planned.contains("has a corrupt WAL, and may"), "{planned}");
     apply(&planned, 0);
     // etcd would bootstrap over the database, and delete the old WAL.
     assert!(wal.join("0000000000000000-0000000000000000.wal").is_file());

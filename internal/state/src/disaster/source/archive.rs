@@ -45,6 +45,7 @@ impl Source {
                 if !request.wants_archive() =>
             {
                 self.findings.push(error.to_string());
+                self.damage = Some("has no base to restore");
                 return Ok(());
             }
             planned => planned?,
@@ -99,6 +100,7 @@ impl Source {
                 position.index,
                 revision.unwrap_or_default()
             ));
+            self.damage = gap.as_ref().map(|_| "has a gap");
             self.findings.extend(gap.map(|error| {
                 format!(
                     "the entries from there to index {} are lost: {error}",

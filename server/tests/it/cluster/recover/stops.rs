@@ -82,3 +82,44 @@ fn each_offer_is_complete_and_the_plan_warns_of_what_it_skips() {
     let both = ["--use", text(&own), "--use", "fork", "--use", "fork-wal"];
     refuses(&group, 0, &both, "remove your --use flags and pass");
 }
+
+#[test]
+fn a_source_that_was_not_read_to_its_end_gets_a_warning() {
+    require_varve();
+    let mut group = Group::new(vec![binary(); 3]).unwrap();
+    let root = group.dir.path().to_owned();
+    std::fs::create_dir(archive(&group)).unwrap();
+    group.seats[0].flags = vec!["--wal-dir".to_owned(), text(&root.join("wal0")).to_owned()];
+    group.seats[1].flags = vec![
+        format!("--archive={}", archive_url(&group)),
+        "--archive-lag=200ms".to_owned(),
+    ];
+    group.start_all();
+    group.ctl(&[0], &["put", "account", VALUE]);
+    group.equal_hashes();
+    wait_archived(&group, 1);
+    stop_all(&mut group);
+    let [first, second, third] = [0, 1, 2].map(|seat| group.seats[seat].data_dir.clone());
+    let planned = |seat, sources: &[&str]| plan(&group, seat, sources, 0);
+    let unknown = "no source is known to be the WAL of";
+    assert!(!planned(2, &[text(&first), "wal0"]).contains("Warning"));
+    assert!(planned(2, &[text(&first)]).contains(unknown));
+
+    for timeline in std::fs::read_dir(archive(&group)).unwrap() {
+        for file in std::fs::read_dir(timeline.unwrap().path())
+            .into_iter()
+            .flatten()
+        {
+            let file = file.unwrap();
+            if file.file_name().to_string_lossy().starts_with("base-") {
+                std::fs::remove_file(file.path()).unwrap();
+            }
+        }
+    }
+    assert!(planned(1, &[]).contains("has no base to restore, and may"));
+    std::fs::remove_dir_all(second.join("member/wal")).unwrap();
+    assert!(flip(&second.join("member/snap")) > 0);
+    assert!(planned(2, &[text(&second)]).contains("has a corrupt database, and may"));
+    assert!(flip(&third.join("member/wal")) > 0);
+    assert!(planned(0, &[text(&third)]).contains("has a corrupt WAL, and may"));
+}
