@@ -215,8 +215,12 @@ impl Chosen<'_> {
             let is_included = |last: Position| {
                 is_whole && last.index <= end || candidate.includes(last, sources) == Some(true)
             };
-            if source.misses_wal_among(sources) {
-                notes.push(format!("Warning: no source is known to be the WAL of {}, which would have its latest writes.", source.name));
+            // Even a WAL with its member ID may be an older copy.
+            if source.lacks_wal {
+                notes.push(format!(
+                    "Warning: {} has no WAL. The result may lack its latest writes, unless another source is its current WAL.",
+                    source.name
+                ));
             }
             if let Some(damage) = source.damage {
                 notes.push(format!(

@@ -36,7 +36,7 @@ use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
 use crate::replay::{Log, Role, Scratch, Segments, Stored};
-use crate::side_file::{Contents, SideFile};
+use crate::side_file::Contents;
 
 type Failure = Box<dyn Error>;
 
@@ -81,8 +81,6 @@ pub struct Source {
     pub(super) doubt: Option<String>,
     /// Whether it is a data directory with a database, but no WAL.
     pub(super) lacks_wal: bool,
-    /// The cluster ID and the member ID of that WAL, if the directory records them.
-    missing_wal_ids: Option<[u64; 2]>,
     /// Why it could not be read to its end. Nothing can then prove that a result has all of its writes.
     pub(super) damage: Option<&'static str>,
     pub(super) warnings: Vec<String>,
@@ -275,13 +273,15 @@ impl Source {
                 fingerprint = self.read_database(&files.database()?)?;
             }
         }
-        if has_wal && files.has_wal()? {
-            self.read_wal(files, fingerprint)?;
-        } else if has_wal && self.database.is_some() {
+        let lacks_wal = has_wal && !(files.has_wal()? && self.read_wal(files, fingerprint)?);
+        if lacks_wal && self.database.is_some() {
             self.findings
                 .push(format!("WAL: none in {}", absolute(&dir.wal).display()));
             self.lacks_wal = true;
-            self.missing_wal_ids = SideFile::IDENTITY.read(fs, dir)?.found();
+        } else if lacks_wal && has_snap && fs.exists(&dir.identity())? {
+            self.damage = self
+                .damage
+                .or(Some("has lost its database and its separate WAL"));
         }
         self.is_wal_dir = !has_snap;
         if let Some(database) = &self.database {
@@ -391,11 +391,12 @@ impl Source {
         Ok(())
     }
 
+    /// Returns `false` if its files are empty.
     fn read_wal(
         &mut self,
         files: Files,
         corrupt_database: Option<Fingerprint>,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         let (outline, end) = Outline::read(&files.fs, &files.dir.wal)?;
         let (scan, run) = (files.scan(Depth::Fingerprints)?, outline.run());
         let last = run.clone().next_back().and_then(|index| scan.at(index));
@@ -409,11 +410,14 @@ impl Source {
                 outline.committed()
             ));
         }
-        // A whole WAL has every entry that its database has applied.
-        self.damage = match end {
-            End::Clean | End::Torn(_) => self.damage.filter(|_| last.is_none()),
-            End::Hole(_) | End::Corrupt(_) => Some("has a corrupt WAL"),
-        };
+        let is_corrupt = matches!(end, End::Hole(_) | End::Corrupt(_));
+        let covered =
+            corrupt_database.filter(|it| matches!(scan.compare(it.position), Overlap::EqualTo(_)));
+        if is_corrupt {
+            self.damage = Some("has a corrupt WAL");
+        } else if covered.is_some() {
+            self.damage = None;
+        }
         match end {
             End::Clean | End::Torn(_) => {}
             End::Hole(tail) => self.findings.push(format!(
@@ -425,14 +429,14 @@ impl Source {
             )),
         }
         self.cluster_id = self.cluster_id.or(cluster_id);
-        let Some(last) = last else { return Ok(()) };
+        let Some(last) = last else {
+            return Ok(is_corrupt || cluster_id.is_some());
+        };
         let is_complete = run.start == 1
             && outline.starts_at_creation()
             && !scan.began_over_data
             && !files.is_restored(&scan)?;
-        let is_proven = corrupt_database.is_some_and(|it| {
-            it.is_from_empty && matches!(scan.compare(it.position), Overlap::EqualTo(_))
-        });
+        let is_proven = covered.is_some_and(|it| it.is_from_empty);
         self.wal = Some(Wal {
             rebuilds: (is_complete && self.database.is_none()).then_some(is_proven),
             files,
@@ -440,7 +444,7 @@ impl Source {
             outline,
             last,
         });
-        Ok(())
+        Ok(true)
     }
 
     /// `None` if it does not name its cluster.
@@ -458,15 +462,6 @@ impl Source {
 
     pub fn is_empty(&self) -> bool {
         self.findings == [EMPTY]
-    }
-
-    /// Whether it lacks its WAL, and none of `sources` is known to be that. Another member's may end earlier.
-    pub(super) fn misses_wal_among(&self, sources: &[Self]) -> bool {
-        let wals = sources
-            .iter()
-            .filter_map(|it| it.wal.as_ref()?.scan.metadata.as_ref());
-        let mut ids = wals.map(|wal| [wal.cluster_id, wal.node_id]);
-        self.lacks_wal && !ids.any(|ids| Some(ids) == self.missing_wal_ids)
     }
 
     pub(super) fn has_wal(&self) -> bool {

@@ -380,7 +380,7 @@ fn a_database_outlives_its_separate_wal_and_a_missing_one_needs_consent() {
 
     std::fs::rename(&wal, &hidden).unwrap();
     refuses(&group, 0, &[], "has a database, but no WAL");
-    assert!(plan(&group, 0, &own, 0).contains("no source is known to be the WAL"));
+    assert!(plan(&group, 0, &own, 0).contains("has no WAL. The result may"));
     std::fs::rename(&hidden, &wal).unwrap();
     let part = snap(&group);
     assert!(

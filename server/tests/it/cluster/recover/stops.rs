@@ -101,9 +101,13 @@ fn a_source_that_was_not_read_to_its_end_gets_a_warning() {
     stop_all(&mut group);
     let [first, second, third] = [0, 1, 2].map(|seat| group.seats[seat].data_dir.clone());
     let planned = |seat, sources: &[&str]| plan(&group, seat, sources, 0);
-    let unknown = "no source is known to be the WAL of";
-    assert!(!planned(2, &[text(&first), "wal0"]).contains("Warning"));
-    assert!(planned(2, &[text(&first)]).contains(unknown));
+    assert!(!planned(2, &[text(&second)]).contains("Warning"));
+    assert!(planned(2, &[text(&first)]).contains("has no WAL. The result may"));
+    let segment = root.join("wal0/0000000000000000-0000000000000000.wal");
+    let log = std::fs::read(&segment).unwrap();
+    std::fs::write(&segment, "").unwrap();
+    refuses(&group, 0, &[], "has a database, but no WAL");
+    std::fs::write(&segment, log).unwrap();
 
     for timeline in std::fs::read_dir(archive(&group)).unwrap() {
         for file in std::fs::read_dir(timeline.unwrap().path())
@@ -122,4 +126,6 @@ fn a_source_that_was_not_read_to_its_end_gets_a_warning() {
     assert!(planned(2, &[text(&second)]).contains("has a corrupt database, and may"));
     assert!(flip(&third.join("member/wal")) > 0);
     assert!(planned(0, &[text(&third)]).contains("has a corrupt WAL, and may"));
+    std::fs::remove_dir_all(first.join("member/snap")).unwrap();
+    assert!(planned(2, &[text(&first)]).contains("has lost its database and its separate WAL"));
 }
