@@ -215,18 +215,8 @@ impl Chosen<'_> {
             let is_included = |last: Position| {
                 is_whole && last.index <= end || candidate.includes(last, sources) == Some(true)
             };
-            // Even a WAL with its member ID may be an older copy.
-            if source.lacks_wal {
-                notes.push(format!(
-                    "Warning: {} has no WAL. The result may lack its latest writes, unless another source is its current WAL.",
-                    source.name
-                ));
-            }
-            if let Some(damage) = source.damage {
-                notes.push(format!(
-                    "Warning: {} {damage}, and may have writes that the result lacks.",
-                    source.name
-                ));
+            notes.extend(source.blind_spots());
+            if source.damage.is_some() {
                 continue;
             }
             let mut ends = source.ends().peekable();

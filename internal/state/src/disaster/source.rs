@@ -415,6 +415,8 @@ impl Source {
             corrupt_database.filter(|it| matches!(scan.compare(it.position), Overlap::EqualTo(_)));
         if is_corrupt {
             self.damage = Some("has a corrupt WAL");
+        } else if matches!(end, End::Torn(_)) {
+            self.damage = Some("has a WAL whose last write is torn");
         } else if covered.is_some() {
             self.damage = None;
         }
@@ -462,6 +464,19 @@ impl Source {
 
     pub fn is_empty(&self) -> bool {
         self.findings == [EMPTY]
+    }
+
+    /// Warnings about the parts that could not be read, and so cannot be compared with any other data.
+    pub fn blind_spots(&self) -> impl Iterator<Item = String> {
+        let name = &self.name;
+        // Even a WAL with its member ID may be an older copy.
+        let wal = self.lacks_wal.then(|| format!(
+            "Warning: {name} has no WAL. The result may lack its latest writes, unless another source is its current WAL."
+        ));
+        let damage = self.damage.map(|damage| {
+            format!("Warning: {name} {damage}, and may have writes that the result lacks.")
+        });
+        wal.into_iter().chain(damage)
     }
 
     pub(super) fn has_wal(&self) -> bool {

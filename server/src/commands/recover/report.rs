@@ -4,7 +4,7 @@ use sha2::{Digest as _, Sha256};
 use varve_raftnode::membership::Cluster;
 use varve_state::directory::advice::absolute;
 use varve_state::directory::shell;
-use varve_state::disaster::{Chosen, OwnEnd, Survey};
+use varve_state::disaster::{Chosen, OwnEnd, Source, Survey};
 
 use super::args::Args;
 use super::peers::{Peers, State, Target};
@@ -154,6 +154,7 @@ impl<'a> Report<'a> {
             "That cluster does not get any writes that only this member has. `etcd-dump-db diff` can find them in the moved files.".to_owned(),
         ];
         plan.extend(self.comparison(target));
+        plan.extend(self.survey.sources.iter().flat_map(Source::blind_spots));
         self.add_plan(plan, Vec::new(), "")
     }
 

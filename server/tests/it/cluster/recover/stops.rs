@@ -128,4 +128,8 @@ fn a_source_that_was_not_read_to_its_end_gets_a_warning() {
     assert!(planned(0, &[text(&third)]).contains("has a corrupt WAL, and may"));
     std::fs::remove_dir_all(first.join("member/snap")).unwrap();
     assert!(planned(2, &[text(&first)]).contains("has lost its database and its separate WAL"));
+
+    apply(&planned(2, &[]), 0);
+    start_recovered(&mut group, 2);
+    assert!(plan(&group, 1, &["--follow"], 0).contains("has a corrupt database, and may"));
 }
