@@ -100,7 +100,11 @@ fn a_source_that_was_not_read_to_its_end_gets_a_warning() {
     wait_archived(&group, 1);
     stop_all(&mut group);
     let [first, second, third] = [0, 1, 2].map(|seat| group.seats[seat].data_dir.clone());
-    let planned = |seat, sources: &[&str]| plan(&group, seat, sources, 0);
+    // Leadership transfers during the stop decide which member is ahead, so the choice is fixed.
+    let planned = |seat: usize, sources: &[&str]| {
+        let own = ["--use", text(&group.seats[seat].data_dir)];
+        plan(&group, seat, &[sources, &own].concat(), 0)
+    };
     assert!(!planned(2, &[text(&second)]).contains("Warning"));
     assert!(planned(2, &[text(&first)]).contains("has no WAL. The result may"));
     let segment = root.join("wal0/0000000000000000-0000000000000000.wal");

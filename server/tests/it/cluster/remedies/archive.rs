@@ -112,7 +112,7 @@ fn a_database_without_a_wal_keeps_the_writes_that_its_archive_lacks() {
     let own = quote(&group.seats[0].data_dir);
     let refusal = run(&group, &format!("{command} {both}"), 1);
     assert!(
-        refusal.contains(&format!("To choose, pass --use {own}")),
+        refusal.contains(&format!("remove your --use flags and pass --use {own}")),
         "{refusal}"
     );
     recover_and_start(&mut group, &format!("{command} --use {own}"), &[]);
