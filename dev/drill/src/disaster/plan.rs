@@ -34,6 +34,8 @@ pub(super) enum Bug {
 pub(super) struct Disaster {
     /// The other members are current. They need a quorum for their writes, so there is at most one.
     pub(super) straggler: Option<(usize, Lag)>,
+    /// The changes that the straggler misses, beyond the usual ones.
+    pub(super) extra_lag: usize,
     /// Whether the last leader appends writes that it cannot commit.
     pub(super) has_tail: bool,
     pub(super) fates: [Fate; 3],
@@ -139,6 +141,7 @@ impl Disaster {
         Self {
             kills: kills.collect(),
             straggler: lag.map(|lag| (pick(rng, &MEMBERS), lag)),
+            extra_lag: 0,
             has_tail: rng.u8(..3) == 0,
             fates,
             archive,

@@ -73,7 +73,7 @@ pub(super) fn stage(
         None => {}
     }
     cluster.await_service(&current)?;
-    ledger.write(cluster.api(current[0]), BATCH)?;
+    ledger.write(cluster.api(current[0]), BATCH + disaster.extra_lag)?;
     if [ArchiveFate::Complete, ArchiveFate::Gapped].contains(&disaster.archive) {
         archive::catch_up(cluster, &current, ledger)?;
     }
