@@ -11,6 +11,7 @@
 //! 4. All I/O is positioned: there is no cursor, so one handle may be used from several threads.
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -121,6 +122,23 @@ pub enum LockKind {
     Flock,
 }
 
+/// The lock that a handle has on a range of bytes. See [`File::try_lock_range`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RangeLock {
+    /// No lock.
+    Unlocked,
+    /// It conflicts only with an exclusive lock.
+    Shared,
+    /// It needs a handle that is open for writing.
+    Exclusive,
+}
+
+pub(crate) fn no_range_locks() -> io::Error {
+    let what = "the file system does not support open-file-description locks on byte ranges";
+    io::Error::new(io::ErrorKind::Unsupported, what)
+}
+
 /// File or directory metadata, returned by [`Fs::metadata`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Metadata {
@@ -186,6 +204,20 @@ pub trait File: Send + Sync + Debug {
     /// form. The handle may be read-only. The default implementation acquires the exclusive form.
     fn try_lock_shared(&self) -> io::Result<()> {
         self.try_lock(LockKind::Flock)
+    }
+
+    /// Sets this handle's advisory lock on a nonempty range of bytes, which may lie beyond the end of the file. Fails with
+    /// `WouldBlock` if another handle has a conflicting one. Dropping the handle releases its locks.
+    ///
+    /// These locks are independent of [`LockKind::Flock`]. Only 64-bit Linux and the simulated disk have them, and the default
+    /// implementation returns `Unsupported`.
+    fn try_lock_range(&self, _bytes: Range<u64>, _lock: RangeLock) -> io::Result<()> {
+        Err(no_range_locks())
+    }
+
+    /// The range of any one lock of another handle that would make [`try_lock_range`](Self::try_lock_range) fail.
+    fn find_lock(&self, _bytes: Range<u64>, _lock: RangeLock) -> io::Result<Option<Range<u64>>> {
+        Err(no_range_locks())
     }
 
     /// The underlying OS file, if any.

@@ -15,9 +15,10 @@
 //! images of a crash are the simulated disk's.
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
+use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, RangeLock};
 
 #[cfg(test)]
 mod tests;
@@ -77,6 +78,16 @@ pub trait FileHooks: Send + Sync + Debug {
     /// Overrides [`File::try_lock`].
     fn try_lock(&self, file: &dyn File, kind: LockKind) -> io::Result<()> {
         file.try_lock(kind)
+    }
+
+    /// Overrides [`File::find_lock`].
+    fn find_lock(
+        &self,
+        file: &dyn File,
+        bytes: Range<u64>,
+        lock: RangeLock,
+    ) -> io::Result<Option<Range<u64>>> {
+        file.find_lock(bytes, lock)
     }
 
     /// Whether [`File::as_mappable`] returns the file. If not, engines read it through [`File::read_at`].
@@ -206,6 +217,14 @@ impl<H: FileHooks> File for Hooked<Box<dyn File>, H> {
 
     fn try_lock_shared(&self) -> io::Result<()> {
         self.inner.try_lock_shared()
+    }
+
+    fn try_lock_range(&self, bytes: Range<u64>, lock: RangeLock) -> io::Result<()> {
+        self.inner.try_lock_range(bytes, lock)
+    }
+
+    fn find_lock(&self, bytes: Range<u64>, lock: RangeLock) -> io::Result<Option<Range<u64>>> {
+        self.hooks.find_lock(&*self.inner, bytes, lock)
     }
 
     fn as_real(&self) -> Option<&std::fs::File> {

@@ -10,11 +10,12 @@
 //! What a sequence of calls guarantees after a power cut: `docs/formats/vfs.md`.
 use std::fs;
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
-use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
+use crate::fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, RangeLock};
 
 #[cfg(target_vendor = "apple")]
 mod apple;
@@ -43,6 +44,8 @@ cfg_select! {
     unix => { use portable::Portable as Native; }
     windows => { use windows::Windows as Native; }
 }
+
+const RANGE_LOCKS: &str = "open-file-description locks on byte ranges";
 
 /// Whether an operation failed because the process or the system has too many open files. No
 /// [`ErrorKind`](io::ErrorKind) says so.
@@ -167,6 +170,16 @@ impl<P: Platform> File for RealFile<P> {
 
     fn try_lock_shared(&self) -> io::Result<()> {
         self.lock(Lock::Shared)
+    }
+
+    fn try_lock_range(&self, bytes: Range<u64>, lock: RangeLock) -> io::Result<()> {
+        P::try_lock_range(&self.file, bytes, lock).map_err(name_missing(RANGE_LOCKS))?;
+        self.locked_by.store(std::process::id(), Ordering::Relaxed);
+        Ok(())
+    }
+
+    fn find_lock(&self, bytes: Range<u64>, lock: RangeLock) -> io::Result<Option<Range<u64>>> {
+        P::find_lock(&self.file, bytes, lock).map_err(name_missing(RANGE_LOCKS))
     }
 
     fn as_real(&self) -> Option<&fs::File> {

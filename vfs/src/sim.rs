@@ -30,6 +30,7 @@ mod host;
 mod inode;
 mod latency;
 mod names;
+mod range_locks;
 mod rng;
 #[cfg(test)]
 mod tests;
@@ -77,7 +78,7 @@ impl SimFs {
     /// - An open file cannot be replaced. If it is deleted, its name stays, unusable, until it is closed.
     /// - A directory cannot be opened or replaced, nor renamed or deleted while a file in it is open.
     /// - A read-only handle cannot be synced.
-    /// - Both [`LockKind`](crate::LockKind)s are the same lock.
+    /// - Both [`LockKind`](crate::LockKind)s are the same lock, and ranges cannot be locked.
     pub fn windows() -> Self {
         let fs = Self::new();
         fs.disk().is_windows = true;

@@ -7,6 +7,7 @@
 use std::fs::File;
 use std::io;
 use std::mem::offset_of;
+use std::ops::Range;
 
 use nix::errno::Errno as NixErrno;
 use nix::fcntl::{FcntlArg, fcntl};
@@ -17,7 +18,7 @@ use rustix::io::Errno;
 use super::platform::{Lock, Platform, extend};
 use super::portable::Portable;
 use super::unix::retry;
-use crate::fs::LockKind;
+use crate::fs::{LockKind, RangeLock, no_range_locks};
 
 /// The kernel reads an open-file-description lock's range as two 64-bit offsets. Where `libc::flock` has narrower ones, as
 /// on 32-bit glibc and Android, only some C libraries convert them.
@@ -31,6 +32,11 @@ const _: () = assert!(
     reason = "constants of the kernel ABI, 0 to 2"
 )]
 const F_WRLCK: libc::c_short = libc::F_WRLCK as libc::c_short;
+#[expect(
+    clippy::cast_possible_truncation,
+    reason = "constants of the kernel ABI, 0 to 2"
+)]
+const F_RDLCK: libc::c_short = libc::F_RDLCK as libc::c_short;
 #[expect(
     clippy::cast_possible_truncation,
     reason = "constants of the kernel ABI, 0 to 2"
@@ -81,10 +87,51 @@ impl Platform for Linux {
         }
     }
 
-    fn unlock(&self, file: &File) {
-        drop(set_ofd_lock(file, F_UNLCK).map_err(io::Error::from));
-        Portable.unlock(file);
+    fn try_lock_range(file: &File, bytes: Range<u64>, lock: RangeLock) -> io::Result<()> {
+        match fcntl(file, FcntlArg::F_OFD_SETLK(&range_lock(bytes, lock)?)) {
+            Err(NixErrno::EACCES | NixErrno::EAGAIN) => Err(io::ErrorKind::WouldBlock.into()),
+            set => Ok(set.map(drop)?),
+        }
     }
+
+    fn find_lock(
+        file: &File,
+        bytes: Range<u64>,
+        lock: RangeLock,
+    ) -> io::Result<Option<Range<u64>>> {
+        let mut found = range_lock(bytes, lock)?;
+        fcntl(file, FcntlArg::F_OFD_GETLK(&mut found))?;
+        let [start, len] = [found.l_start, found.l_len].map(|n| u64::try_from(n).unwrap_or(0));
+        let end = if len == 0 { u64::MAX } else { start + len };
+        Ok((found.l_type != F_UNLCK).then_some(start..end))
+    }
+
+    /// A range lock may explain why the `flock` is held, so it goes last.
+    fn unlock(&self, file: &File) {
+        Portable.unlock(file);
+        drop(set_ofd_lock(file, F_UNLCK).map_err(io::Error::from));
+    }
+}
+
+fn range_lock(bytes: Range<u64>, lock: RangeLock) -> io::Result<libc::flock> {
+    if !HAS_KERNEL_LAYOUT {
+        return Err(no_range_locks());
+    }
+    // A length of 0 would mean the rest of the file.
+    let len = bytes.end.checked_sub(bytes.start).filter(|len| *len > 0);
+    let offset = |n: Option<u64>| n?.try_into().ok();
+    let range = offset(Some(bytes.start)).zip(offset(len));
+    let (l_start, l_len) = range.ok_or(io::ErrorKind::InvalidInput)?;
+    let l_type = match lock {
+        RangeLock::Unlocked => F_UNLCK,
+        RangeLock::Shared => F_RDLCK,
+        RangeLock::Exclusive => F_WRLCK,
+    };
+    Ok(libc::flock {
+        l_start,
+        l_len,
+        ..whole_file(l_type)
+    })
 }
 
 fn set_ofd_lock(file: &File, l_type: libc::c_short) -> nix::Result<()> {

@@ -2,8 +2,9 @@
 use std::fmt::Debug;
 use std::fs::File;
 use std::io;
+use std::ops::Range;
 
-use crate::fs::LockKind;
+use crate::fs::{LockKind, RangeLock, no_range_locks};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Lock {
@@ -26,6 +27,14 @@ pub(super) trait Platform: Debug + Default + Send + Sync + 'static {
 
     /// Fails with `WouldBlock` if another handle holds a conflicting lock.
     fn try_lock(&self, file: &File, lock: Lock) -> io::Result<()>;
+
+    fn try_lock_range(_: &File, _: Range<u64>, _: RangeLock) -> io::Result<()> {
+        Err(no_range_locks())
+    }
+
+    fn find_lock(_: &File, _: Range<u64>, _: RangeLock) -> io::Result<Option<Range<u64>>> {
+        Err(no_range_locks())
+    }
 
     /// Releases all locks. After a failure, closing the file releases them.
     fn unlock(&self, file: &File);

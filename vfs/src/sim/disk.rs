@@ -181,6 +181,7 @@ impl Disk {
             file.lock_owner(kind).take_if(|owner| *owner == handle);
         }
         file.flock_sharers.remove(&handle);
+        file.range_locks.unlock(handle, &(0..u64::MAX));
         // Closing a file after the power failed deletes nothing.
         if let Some((dir, name)) = self.open_names.close(handle)
             && !self.faults.is_crashed()

@@ -1,13 +1,15 @@
 //! An open file of the simulated disk.
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use super::SimFs;
 use super::fault::Op;
 use super::inode::FileNode;
 use super::names::Ino;
+use super::range_locks::RangeLocks;
 use super::windows::access_denied;
-use crate::fs::{File, LockKind, OpenOptions};
+use crate::fs::{File, LockKind, OpenOptions, RangeLock, no_range_locks};
 use crate::real::os;
 
 #[derive(Debug)]
@@ -37,6 +39,15 @@ impl SimFile {
         let disk = self.fs.disk();
         disk.faults.check_power()?;
         Ok(at(disk.file(self.ino)))
+    }
+
+    fn range_locks<T>(&self, with: impl FnOnce(&mut RangeLocks) -> T) -> io::Result<T> {
+        let mut disk = self.fs.disk();
+        disk.faults.check_power()?;
+        if disk.is_windows {
+            return Err(no_range_locks());
+        }
+        Ok(with(&mut disk.file_mut(self.ino).range_locks))
     }
 
     fn need_write(&self) -> io::Result<()> {
@@ -107,6 +118,17 @@ impl File for SimFile {
 
     fn try_lock_shared(&self) -> io::Result<()> {
         self.fs.disk().lock_shared(self.ino, self.handle)
+    }
+
+    fn try_lock_range(&self, bytes: Range<u64>, lock: RangeLock) -> io::Result<()> {
+        if lock == RangeLock::Exclusive {
+            self.need_write()?;
+        }
+        self.range_locks(|locks| locks.set(self.handle, bytes, lock))?
+    }
+
+    fn find_lock(&self, bytes: Range<u64>, lock: RangeLock) -> io::Result<Option<Range<u64>>> {
+        self.range_locks(|locks| locks.find(self.handle, &bytes, lock))
     }
 }
 

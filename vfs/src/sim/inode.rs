@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 
 use super::content::Content;
+use super::range_locks::RangeLocks;
 use crate::fs::LockKind;
 
 /// One change to a file's bytes that no sync has covered.
@@ -31,6 +32,7 @@ pub(super) struct FileNode {
     pub(super) ofd_owner: Option<u64>,
     pub(super) flock_owner: Option<u64>,
     pub(super) flock_sharers: BTreeSet<u64>,
+    pub(super) range_locks: RangeLocks,
     /// Bytes that read as something else until they are written again.
     pub(super) bad: BTreeSet<u64>,
 }

@@ -5,4 +5,6 @@ mod differential;
 mod durable;
 mod hint;
 mod missing_features;
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+mod range_locks;
 mod windows;
