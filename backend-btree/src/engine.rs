@@ -130,7 +130,7 @@ impl BtreeEngine {
     fn open_as(fs: DynFs, path: &Path, builder: BtreeBuilder) -> Result<Self> {
         let (options, role) = (builder.options, builder.checksums);
         let (working_dir, fs) = (fs.working_dir(), varve_vfs::anchor(&fs, path));
-        let mut opened = open(&fs, path, &options)?;
+        let mut opened = open(&fs, path, &options, builder.sharing)?;
         let is_required = role == Checksums::Required;
         let mut checksums = ChecksumFile::new(fs.clone(), path, is_required);
         let stored_txid = opened.meta.txid;
@@ -166,7 +166,7 @@ impl BtreeEngine {
         let unread_space = checksums
             .take_space(&meta)
             .filter(|_| !is_recovered && !options.read_only && (is_required || options.sidecars));
-        let space = match &unread_space {
+        let mut space = match &unread_space {
             Some(stored) => Space::of(&stored.summary),
             None if options.read_only => Space::default(),
             None => match sidecar::read(&fs, &*file, &options, &free_list, &meta, &pages) {
@@ -201,6 +201,8 @@ impl BtreeEngine {
             ),
         };
         let state = State::new(meta, pages, free_pages, checksums.stamp());
+        let registry = Registry::new(state, opened.honors_pins.then(|| Arc::clone(&file)));
+        space::keep_for_earlier_readers(&mut space.free, &registry);
         Ok(Self {
             checksum_file_error,
             checksum_write_error: Mutex::default(),
@@ -212,7 +214,7 @@ impl BtreeEngine {
             options,
             checksums: role,
             page_size,
-            registry: Registry::new(state),
+            registry,
             file_len,
             writer: Mutex::new(Writer {
                 live,

@@ -271,6 +271,17 @@ impl FreeList {
         })
     }
 
+    /// The number of pending pages that belong to one of the commits.
+    pub(crate) fn pages_of(&self, commits: &[u64]) -> u64 {
+        let is_read = |it: &&Pending| {
+            commits
+                .iter()
+                .any(|txid| (it.born..it.freed).contains(txid))
+        };
+        let pending = self.fresh.iter().chain(self.blocked.values().flatten());
+        pending.filter(is_read).map(|it| it.run.len).sum()
+    }
+
     /// The runs that are waiting for readers, in no order.
     pub(crate) fn pending_runs(&self) -> impl Iterator<Item = Run> {
         self.fresh

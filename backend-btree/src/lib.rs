@@ -30,6 +30,8 @@ mod options;
 mod out;
 mod page;
 mod persisted;
+#[doc(hidden)]
+pub mod pins;
 mod read_ahead;
 mod readers;
 mod relocate;

@@ -11,10 +11,11 @@ use std::time::Duration;
 
 use varve_backend::bbolt::{FREELIST, LEAF, META_LEN, Meta, PageHeader};
 use varve_backend::{Error, ErrorKind, Result};
-use varve_vfs::{DynFs, File, LockKind, OpenOptions, parent_dir};
+use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 
 use crate::options::{BtreeOptions, valid_page_size};
 use crate::page::corrupt;
+use crate::pins::{self, Sharing};
 
 /// How often a locked file is tried again, as bbolt does.
 const LOCK_POLL: Duration = Duration::from_millis(50);
@@ -26,9 +27,15 @@ pub(crate) struct Opened {
     pub(crate) file_len: u64,
     /// Opening has written and synced all of it.
     pub(crate) is_new: bool,
+    pub(crate) honors_pins: bool,
 }
 
-pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Opened> {
+pub(crate) fn open(
+    fs: &DynFs,
+    path: &Path,
+    options: &BtreeOptions,
+    sharing: Sharing,
+) -> Result<Opened> {
     options.validate().map_err(Error::invalid)?;
     let how = if options.read_only {
         OpenOptions::read_only()
@@ -36,7 +43,7 @@ pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Op
         OpenOptions::create()
     };
     let file = fs.open(path, how).map_err(|e| Error::io("open", path, e))?;
-    lock(&*file, path, options.lock_wait)?;
+    let honors_pins = lock(&*file, path, options, sharing)?;
     let mut len = file.len().map_err(|e| Error::io("stat", path, e))?;
     let is_new = !options.read_only && (len == 0 || is_unused(&*file, path, len, options)?);
     if is_new {
@@ -55,14 +62,15 @@ pub(crate) fn open(fs: &DynFs, path: &Path, options: &BtreeOptions) -> Result<Op
         meta,
         file_len: len,
         is_new,
+        honors_pins,
     })
 }
 
-fn lock(file: &dyn File, path: &Path, wait: Duration) -> Result<()> {
-    let mut left = wait;
+fn lock(file: &dyn File, path: &Path, options: &BtreeOptions, sharing: Sharing) -> Result<bool> {
+    let mut left = options.lock_wait;
     loop {
-        match file.try_lock(LockKind::Flock) {
-            Ok(()) => return Ok(()),
+        match pins::try_lock(file, sharing, options.read_only) {
+            Ok(honors_pins) => return Ok(honors_pins),
             Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => {
                 if left.is_zero() {
                     return Err(ErrorKind::Locked {
@@ -139,7 +147,7 @@ type MetaAt = std::result::Result<Meta, Error>;
 
 /// The newest valid meta. The first one tells the page size; if it is damaged the second one is looked
 /// for at every page size there is.
-fn choose_meta(file: &dyn File, path: &Path, len: u64) -> Result<Meta> {
+pub(crate) fn choose_meta(file: &dyn File, path: &Path, len: u64) -> Result<Meta> {
     let first = read_meta(file, path, 0, len)?;
     let second = match &first {
         Ok(meta) => read_meta(file, path, u64::from(meta.page_size), len)?,

@@ -1,19 +1,23 @@
 //! Who still reads which commit.
 //!
 //! A snapshot registers when it is taken and leaves when it and all bytes that borrow from it are gone.
-//! The writer asks which commits are still read before it reuses a page.
+//! The writer asks which commits are still read, here or by [other processes](crate::pins), before it reuses a page.
 //!
 //! # Invariants
 //! 1. Taking the newest state and registering for it is one step, under the lock under which a commit
 //!    publishes its state: there is no moment in which a reader holds a state the writer cannot see.
+use std::io;
+use std::ops::Range;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 use varve_backend::bbolt::Meta;
 use varve_backend::{Bucket, Result, Stamp};
+use varve_vfs::File;
 
 use crate::page::{Node, Pages};
+use crate::pins;
 
 /// A commit as readers need it.
 #[derive(Debug)]
@@ -115,6 +119,8 @@ impl State {
 #[derive(Debug)]
 pub(crate) struct Registry {
     inner: Mutex<Inner>,
+    /// The database, if other processes can pin its commits.
+    shared: Option<Arc<dyn File>>,
 }
 
 #[derive(Debug)]
@@ -126,13 +132,14 @@ struct Inner {
 }
 
 impl Registry {
-    pub(crate) fn new(state: State) -> Arc<Self> {
+    pub(crate) fn new(state: State, shared: Option<Arc<dyn File>>) -> Arc<Self> {
         let inner = Inner {
             newest: Arc::new(state),
             open: Vec::new(),
         };
         Arc::new(Self {
             inner: Mutex::new(inner),
+            shared,
         })
     }
 
@@ -163,15 +170,34 @@ impl Registry {
     }
 
     /// The commits that are read now, ascending.
-    pub(crate) fn open(&self) -> Vec<u64> {
-        self.inner
-            .lock()
-            .open
-            .iter()
-            .map(|(txid, _)| *txid)
-            .collect()
+    pub(crate) fn open(&self) -> io::Result<Vec<u64>> {
+        let mut open = self.pinned()?;
+        open.extend(self.inner.lock().open.iter().map(|(txid, _)| *txid));
+        open.sort_unstable();
+        Ok(open)
     }
 
+    /// The oldest commit that may be read now.
+    pub(crate) fn oldest(&self) -> Option<u64> {
+        self.open().map_or(Some(0), |open| open.first().copied())
+    }
+
+    pub(crate) fn is_shared(&self) -> bool {
+        self.shared.is_some()
+    }
+
+    /// The commits that other processes read, in no order.
+    pub(crate) fn pinned(&self) -> io::Result<Vec<u64>> {
+        self.shared.as_deref().map_or(Ok(Vec::new()), pins::pinned)
+    }
+
+    /// Whether another process may be reading one of the commits.
+    pub(crate) fn is_pinned(&self, commits: Range<u64>) -> bool {
+        let is_pinned = |file| pins::is_pinned(file, commits).unwrap_or(true);
+        self.shared.as_deref().is_some_and(is_pinned)
+    }
+
+    /// The snapshots of this process.
     pub(crate) fn count(&self) -> u64 {
         self.inner.lock().open.iter().map(|(_, count)| count).sum()
     }

@@ -12,7 +12,7 @@
 //! | Safety requirement | Why it holds |
 //! |---|---|
 //! | (a) The range stays mapped for the slice's lifetime | The slice borrows from `Map`, which unmaps only on drop. Longer-lived values (`Pinned`) hold an `Arc` of the source. |
-//! | (b) The range is backed by the file | `MappedSource::mapped` checks the recorded file length, and the file is locked exclusively. Only `engine/reclaim.rs` truncates it, between commits and after lowering that length. Neither the newest commit nor a registered reader can reach the truncated pages. |
+//! | (b) The range is backed by the file | `MappedSource::mapped` checks the recorded file length, and the file is locked exclusively, or its writer honors this process's pin (`pins.rs`). Only `engine/reclaim.rs` truncates it, between commits and after lowering that length. Neither the newest commit nor a registered reader can reach the truncated pages. |
 //! | (c) The bytes do not change | A commit writes only to pages outside the newest commit and every registered reader's commit (`freelist.rs`, `readers.rs`). A reader's slice exists only while it is registered. A row locator is followed only into pages of the reader's commit (`generations.rs`). The writer's slices point into the newest commit and exist only under the write lock. |
 use std::fmt::Debug;
 use std::ops::Deref;

@@ -1,6 +1,7 @@
 //! A file beside an engine's data, in which `varve-mvcc` keeps its key index.
 use std::fmt::Debug;
 use std::io;
+use std::ops::Range;
 
 /// Which file [`Engine::open_index`](crate::Engine::open_index) opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,5 +38,15 @@ pub trait IndexFile: Send + Sync + Debug {
     /// The free space on its file system, if that is known.
     fn available_bytes(&self) -> Option<u64> {
         None
+    }
+
+    /// The number of the engine's newest commit, if other processes can read this file while it changes. The numbers ascend.
+    fn newest_commit(&self) -> Option<u64> {
+        None
+    }
+
+    /// Whether another process may be reading one of these [commits](Self::newest_commit), and so this file as it was then.
+    fn is_pinned(&self, _commits: Range<u64>) -> bool {
+        false
     }
 }

@@ -171,6 +171,7 @@ fn commit(core: &Core, current: &mut Option<Current>, next: Current) -> io::Resu
 
     let mut records = next.manifest.records();
     records.push(slot.manifest);
+    pager.ledger().hold(&next.pin, &records, None);
     let (binding, journaled) = (next.manifest.binding.clone(), next.manifest.journaled);
     // It stays pinned until the engine has the new token. If that commit fails, a retry may still store the token.
     let previous = current.replace(next);
@@ -193,6 +194,8 @@ fn commit(core: &Core, current: &mut Option<Current>, next: Current) -> io::Resu
         }
     }
     drop(previous);
-    pager.ledger().keep_records(&pager, records);
+    let mut ledger = pager.ledger();
+    ledger.token_committed(&pager, true);
+    ledger.keep_records(&pager, records);
     Ok(())
 }

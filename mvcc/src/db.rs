@@ -44,6 +44,10 @@ mod merge;
 mod open;
 mod options;
 mod pending;
+#[cfg(feature = "btree")]
+mod pinned;
+#[cfg(feature = "btree")]
+mod readers;
 mod reads;
 mod reserve;
 mod retention;

@@ -6,6 +6,7 @@ use varve_vfs::DynFs;
 
 use super::BtreeEngine;
 use crate::options::{BtreeOptions, Checksums};
+use crate::pins::Sharing;
 
 /// Opens a [`BtreeEngine`].
 ///
@@ -25,6 +26,7 @@ pub struct BtreeBuilder {
     pub(super) options: BtreeOptions,
     pub(super) checksums: Checksums,
     pub(super) row_locators: bool,
+    pub(super) sharing: Sharing,
 }
 
 impl BtreeBuilder {
@@ -44,6 +46,12 @@ impl BtreeBuilder {
             row_locators,
             ..self
         }
+    }
+
+    /// For `varve-mvcc`, which implements the readers.
+    #[doc(hidden)]
+    pub fn sharing(self, sharing: Sharing) -> Self {
+        Self { sharing, ..self }
     }
 
     /// Opens or creates the file at `path`. Fails like [`BtreeEngine::open`].

@@ -22,11 +22,7 @@ impl BtreeEngine {
         let txid = self.registry.newest().meta.txid;
         self.reclaim_space(max_wait, refresh)?;
         // Only the reader of an earlier commit can keep a page that was freed before this call.
-        let is_pinned = self
-            .registry
-            .open()
-            .first()
-            .is_some_and(|oldest| *oldest < txid);
+        let is_pinned = self.registry.oldest().is_some_and(|oldest| oldest < txid);
         self.erase_free_pages()?;
         Ok(if is_pinned {
             Erasure::Pinned
@@ -57,7 +53,7 @@ impl BtreeEngine {
     fn erase_step(&self, writer: &mut Writer, from: u64) -> Result<Option<u64>> {
         self.refuse_if_unusable(writer)?;
         self.sync_opened(writer)?;
-        writer.free.release(&self.registry.open());
+        self.release_pages(writer);
         let (state, target) = (self.registry.newest(), self.target());
         let next_free = |from: u64| {
             let run = writer.free.run_from(from);

@@ -1,16 +1,20 @@
 //! Opens the file of the caller's key index.
 
 use std::io;
+use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use varve_backend::{IndexAccess, IndexFile};
 use varve_vfs::{File, OpenOptions, ReadAhead};
 
 use super::{BtreeEngine, sidecar};
 use crate::files::Sidecar;
+use crate::readers::Registry;
 
+/// The registry is weak, because it keeps the database locked.
 #[derive(Debug)]
-struct Opened(Box<dyn File>, ReadAhead);
+struct Opened(Box<dyn File>, ReadAhead, Weak<Registry>);
 
 pub(super) fn open(engine: &BtreeEngine, access: IndexAccess) -> io::Result<Box<dyn IndexFile>> {
     static TEMPORARIES: AtomicU64 = AtomicU64::new(0);
@@ -26,6 +30,10 @@ pub(super) fn open(engine: &BtreeEngine, access: IndexAccess) -> io::Result<Box<
         IndexAccess::Empty if is_writable => {
             // The index replaces the hint of earlier releases, which is harmless if it stays.
             drop(fs.remove_file(&Sidecar::Hint.of(&engine.path)));
+            // Readers in other processes keep the old file.
+            if engine.registry.is_pinned(0..u64::MAX) && fs.exists(&path)? {
+                fs.remove_file(&path)?;
+            }
             let create = || fs.open(&path, OpenOptions::create_truncate());
             // A run as another user leaves a file that this one can only replace.
             create().or_else(|error| fs.remove_file(&path).map_or(Err(error), |()| create()))?
@@ -35,7 +43,7 @@ pub(super) fn open(engine: &BtreeEngine, access: IndexAccess) -> io::Result<Box<
             let path = path.with_added_extension(format!("tmp{number}"));
             let file = fs.open(&path, OpenOptions::create_truncate())?;
             fs.remove_file(&path)?;
-            return Ok(Box::new(Opened(file, ReadAhead::default())));
+            return Ok(Box::new(Opened(file, ReadAhead::default(), Weak::new())));
         }
         _ => return Err(io::ErrorKind::Unsupported.into()),
     };
@@ -43,7 +51,8 @@ pub(super) fn open(engine: &BtreeEngine, access: IndexAccess) -> io::Result<Box<
         fs.sync_dir(&varve_vfs::parent_dir(&path))?;
     }
     let ahead = ReadAhead::new(&*file);
-    Ok(Box::new(Opened(file, ahead)))
+    let registry = Arc::downgrade(&engine.registry);
+    Ok(Box::new(Opened(file, ahead, registry)))
 }
 
 impl IndexFile for Opened {
@@ -70,5 +79,14 @@ impl IndexFile for Opened {
 
     fn available_bytes(&self) -> Option<u64> {
         varve_vfs::available_bytes(&*self.0).ok()?
+    }
+
+    fn newest_commit(&self) -> Option<u64> {
+        let registry = self.2.upgrade().filter(|registry| registry.is_shared())?;
+        Some(registry.newest().meta.txid)
+    }
+
+    fn is_pinned(&self, commits: Range<u64>) -> bool {
+        self.2.upgrade().is_none_or(|it| it.is_pinned(commits))
     }
 }

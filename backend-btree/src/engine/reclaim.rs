@@ -81,7 +81,7 @@ impl BtreeEngine {
             step_pages,
             page_limit: pages + (2 * step_pages).max(pages / STEP_DIVISOR),
         };
-        if self.registry.count() > 0 {
+        if self.registry.oldest().is_some() {
             // This makes a long reader recognizable before the file grows.
             reclaim.commit_meta(&mut *reclaim.lock()?, true)?;
         }
@@ -102,7 +102,7 @@ impl<'a> Reclaim<'a> {
         let mut writer = self.engine.writer.lock();
         self.engine.refuse_if_unusable(&writer)?;
         self.engine.read_space(&mut writer)?;
-        writer.free.release(&self.engine.registry.open());
+        self.engine.release_pages(&mut writer);
         Ok(writer)
     }
 
@@ -112,7 +112,7 @@ impl<'a> Reclaim<'a> {
         let (txid, mut waited) = (registry.newest().meta.txid, Duration::ZERO);
         loop {
             (self.refresh)()?;
-            let Some(oldest) = registry.open().first().copied().filter(|r| *r < txid) else {
+            let Some(oldest) = registry.oldest().filter(|r| *r < txid) else {
                 return Ok(true);
             };
             if waited >= self.max_wait || self.long_reader == Some(oldest) {

@@ -1,8 +1,8 @@
 //! Finds the free pages of a file that was opened for writing.
 //!
 //! They come from the checksum log, from the freelist sidecar, or else from a walk of the tree.
-use varve_backend::Result;
 use varve_backend::bbolt::{Meta, NO_FREELIST};
+use varve_backend::{Error, Result};
 
 use super::{BtreeEngine, Writer};
 use crate::checksums::space::Summary;
@@ -10,6 +10,7 @@ use crate::freelist::{FreeList, Run};
 use crate::live::LivePages;
 use crate::options::FreelistType;
 use crate::page::{Node, Pages};
+use crate::readers::Registry;
 use crate::single_child::has_single_child;
 use crate::slack::{self, Slack};
 use crate::walk::{PageSet, claim, each_run, freelist_run};
@@ -71,6 +72,15 @@ pub(super) fn walk_with(
     })
 }
 
+/// Any page that is free at opening may belong to a commit that another process still reads.
+pub(super) fn keep_for_earlier_readers(free: &mut FreeList, registry: &Registry) {
+    let txid = registry.newest().meta.txid;
+    if registry.is_pinned(0..txid) {
+        let runs = free.take_range(0..u64::MAX);
+        free.commit(txid, &[], &runs);
+    }
+}
+
 impl Writer {
     pub(super) fn live_pages(&self) -> u64 {
         let stored = self.unread_space.as_ref();
@@ -107,8 +117,29 @@ impl BtreeEngine {
                 checksums.distrust_checkpoint();
             }
         }
+        keep_for_earlier_readers(&mut writer.free, &self.registry);
         writer.unread_space = None;
         Ok(())
+    }
+
+    /// Makes the pages reusable that no reader can see any more. If the readers are unknown, a later call does that.
+    pub(super) fn release_pages(&self, writer: &mut Writer) {
+        if let Ok(open) = self.registry.open() {
+            writer.free.release(&open);
+        }
+    }
+
+    /// The bytes of the replaced pages that readers in other processes can see.
+    #[doc(hidden)]
+    pub fn bytes_pinned_by_readers(&self) -> Result<u64> {
+        let pinned = self.registry.pinned();
+        let pinned = pinned.map_err(|error| Error::io("query the locks of", &self.path, error))?;
+        if pinned.is_empty() {
+            return Ok(0);
+        }
+        let mut writer = self.writer.lock();
+        self.read_space(&mut writer)?;
+        Ok(writer.free.pages_of(&pinned) * self.page_size)
     }
 
     /// Makes one more commit if that speeds up the next opening.

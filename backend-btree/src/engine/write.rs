@@ -47,7 +47,7 @@ impl BtreeEngine {
         self.read_space(writer)?;
         let state = self.registry.newest();
         let mut rewrites = self.pick_moves(&state, writer);
-        writer.free.release(&self.registry.open());
+        self.release_pages(writer);
         let pages = (writer.live.count(), writer.free.pending_pages());
         let density = &mut writer.density;
         let mut swept = density.sweep(&state, &self.options, pages, &mut rewrites);
@@ -83,7 +83,7 @@ impl BtreeEngine {
     /// Writes a meta page for the current tree.
     pub(super) fn commit_meta(&self, writer: &mut Writer) -> Result<()> {
         self.read_space(writer)?;
-        writer.free.release(&self.registry.open());
+        self.release_pages(writer);
         let request = Request {
             batch: &Batch::new(),
             rewrites: &Rewrites::default(),

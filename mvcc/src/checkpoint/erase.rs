@@ -102,6 +102,8 @@ fn erase_file(core: &Core, pager: &Pager) -> io::Result<Erasure> {
         .map_or(u64::MAX, |it| it.manifest.tree.generation);
     let mut erasure = Erasure::Pinned;
     for _ in 0..READER_POLLS {
+        // This notices the readers in other processes that have left.
+        pager.ledger().collect(pager);
         if !pager.ledger().has_pin_before(generation) {
             erasure = Erasure::Complete;
             break;

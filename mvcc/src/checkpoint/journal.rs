@@ -42,6 +42,8 @@ pub(crate) fn cover(core: &Core, main: i64) -> Result<()> {
         core.backend.begin().set_stamp(NO_TOKEN);
         core.backend.force_commit()?;
     }
+    let pager = Arc::clone(core.writer.lock().index.pager());
+    pager.ledger().token_committed(&pager, false);
     state.set_covered(i64::MAX);
     Ok(())
 }

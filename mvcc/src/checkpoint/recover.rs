@@ -169,8 +169,10 @@ impl Candidate {
     fn resume(&self) -> Arc<Pin> {
         let (mut records, mut ledger) = (self.manifest.records(), self.pager.ledger());
         records.push(self.slot.manifest);
-        ledger.resume(&self.manifest.tree, records);
-        ledger.pin(&self.pager)
+        ledger.resume(&self.manifest.tree, records.clone());
+        let pin = ledger.pin(&self.pager);
+        ledger.hold(&pin, &records, Some(0));
+        pin
     }
 
     fn load(&self, lessor: Option<&Lessor>) -> Loaded<(Index, Vec<Tombstone>, DeadRows)> {

@@ -20,6 +20,10 @@ use super::write_set::WriteSet;
 use crate::checkpoint::keeper::keep_on_opening;
 use crate::error::Result;
 
+/// A concurrent reader can find a record half copied, or the log of a writer that has restarted since. Both look corrupt.
+#[cfg(any(feature = "btree", feature = "lsm"))]
+const CONCURRENT_RETRIES: usize = 8;
+
 /// An embedded key-value database with transactions, history, watches and TTLs.
 ///
 /// Keys and values are byte strings, and keys must not be empty. Each commit that changes a key creates a
@@ -110,13 +114,25 @@ impl DbOptions {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn open(mut self, path: impl AsRef<Path>) -> Result<Db> {
         self.fs = self.access.apply(self.fs)?;
+        let is_concurrent = self.is_read_only && self.has_concurrent_readers;
+        for _ in 0..CONCURRENT_RETRIES * usize::from(is_concurrent) {
+            match self.clone().open_once(path.as_ref()) {
+                Err(error) if error.is_corruption() => {}
+                opened => return opened,
+            }
+        }
+        self.open_once(path.as_ref())
+    }
+
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    fn open_once(mut self, path: &Path) -> Result<Db> {
         // A read-only database still writes its backups.
         let mut for_engine = self.clone();
         if self.is_read_only {
             for_engine.fs = super::access::for_reader(&self.fs);
         }
-        let opened = super::open::engine(&for_engine, path.as_ref())?;
-        self.engine = Some(opened.kind);
+        let opened = super::open::engine(&for_engine, path)?;
+        (self.engine, self.btree) = (Some(opened.kind), opened.btree);
         self.start(opened.engine, opened.log, opened.reserve)
     }
 
@@ -146,6 +162,10 @@ impl DbOptions {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn open_engine(self, engine: Arc<dyn Engine>) -> Result<Db> {
+        if self.has_concurrent_readers {
+            let reason = "`concurrent_readers` needs a database that is opened by its path";
+            return Err(varve_backend::Error::invalid(reason).into());
+        }
         #[cfg(any(feature = "btree", feature = "lsm"))]
         let options = Self {
             engine: None,
@@ -165,6 +185,8 @@ impl DbOptions {
         reserve: Reserve,
     ) -> Result<Db> {
         let records = log.as_ref().map(|log| log.read()).transpose()?;
+        // The log would keep a reader's pin after closing.
+        let log = log.filter(|_| !self.is_read_only);
         let shared = Arc::new(Shared::open(engine, log, reserve, self)?);
         shared.replay(records.unwrap_or_default())?;
         let mut thread = None;

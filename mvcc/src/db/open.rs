@@ -41,11 +41,18 @@ const DEFAULT_ENGINE: EngineKind = if cfg!(feature = "btree") {
     EngineKind::Lsm
 };
 
+/// Weak, because a closed database must not stay locked.
+#[cfg(feature = "btree")]
+pub(super) type WeakBtree = std::sync::Weak<varve_backend_btree::BtreeEngine>;
+#[cfg(not(feature = "btree"))]
+pub(super) type WeakBtree = std::sync::Weak<()>;
+
 pub(super) struct Opened {
     pub engine: Arc<dyn Engine>,
     pub log: Option<Arc<dyn Log>>,
     pub reserve: Reserve,
     pub kind: EngineKind,
+    pub btree: WeakBtree,
 }
 
 /// Opens the database at `path`, or creates a directory with a new one.
@@ -77,6 +84,10 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         let reason = format!("the {kind} engine needs the `{kind}` feature of varve-mvcc");
         return Err(open_error(path, reason));
     };
+    if options.has_concurrent_readers && kind != EngineKind::Btree {
+        let reason = format!("the {kind} engine does not support `concurrent_readers`");
+        return Err(open_error(path, reason));
+    }
     let mut file = if is_file {
         path.to_owned()
     } else {
@@ -125,19 +136,27 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         drop(fs.open(&home.join(locked), OpenOptions::read_write()));
     }
     let pinned = pin_dir(&options.fs, &home, locked).map_err(io_error("resolve", &home))?;
+    #[cfg(feature = "btree")]
+    let pinned = if options.has_concurrent_readers && options.is_read_only {
+        super::readers::pin(&pinned, &file)?
+    } else {
+        pinned
+    };
     let access = Access {
         #[cfg(feature = "lsm")]
         compression: options.compression,
+        admits_readers: options.has_concurrent_readers && !options.is_read_only,
         read_only: options.is_read_only,
         is_file,
         is_linked: links::has_other_names(&*options.fs, &file),
     };
-    let (engine, log) = open(&pinned, target, access).map_err(|error| match error.kind() {
-        ErrorKind::Locked { .. } => Error::Locked {
-            path: path.to_owned(),
-        },
-        _ => error.into(),
-    })?;
+    let (engine, log, btree) =
+        open(&pinned, target, access).map_err(|error| match error.kind() {
+            ErrorKind::Locked { .. } => Error::Locked {
+                path: path.to_owned(),
+            },
+            _ => error.into(),
+        })?;
     let mut reserve = Reserve::default();
     if !is_file && !options.is_read_only {
         // Fails if another process created a database of the other engine at the same time.
@@ -154,13 +173,15 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
         log,
         reserve,
         kind,
+        btree,
     })
 }
 
-type EngineAndLog = (Arc<dyn Engine>, Option<Arc<dyn Log>>);
-type Opener = fn(&DynFs, &Path, Access) -> varve_backend::Result<EngineAndLog>;
+type Parts = (Arc<dyn Engine>, Option<Arc<dyn Log>>, WeakBtree);
+type Opener = fn(&DynFs, &Path, Access) -> varve_backend::Result<Parts>;
 
 #[derive(Clone, Copy, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent")]
 #[cfg_attr(
     not(feature = "btree"),
     expect(dead_code, reason = "only a B+tree is a file")
@@ -169,6 +190,7 @@ struct Access {
     #[cfg(feature = "lsm")]
     compression: u8,
     read_only: bool,
+    admits_readers: bool,
     /// The user named a single file.
     is_file: bool,
     /// The file has other hard links.
@@ -180,21 +202,30 @@ fn opener(kind: EngineKind) -> Option<Opener> {
     match kind {
         #[cfg(feature = "btree")]
         EngineKind::Btree => Some(|fs, path, access| {
-            use varve_backend_btree::{BtreeEngine, BtreeOptions};
+            use varve_backend_btree::pins::Sharing;
+            use varve_backend_btree::{BtreeEngine, BtreeOptions, Checksums};
             let options = BtreeOptions {
                 sidecars: true,
                 read_only: access.read_only,
                 lock_wait: LOCK_WAIT,
                 ..BtreeOptions::default()
             };
-            let engine = Arc::new(BtreeEngine::open_standalone(Arc::clone(fs), path, options)?);
+            let sharing = if access.admits_readers {
+                Sharing::Readers
+            } else {
+                Sharing::Pins
+            };
+            let builder = BtreeEngine::builder().options(options).sharing(sharing);
+            let builder = builder.checksums(Checksums::Required).row_locators(true);
+            let engine = Arc::new(builder.open(Arc::clone(fs), path)?);
             reject_unusable_checksums(&engine)?;
             // This fails if the log may be beside another hard link.
             crate::restore::leftover_log(&*engine)?;
             // The file stays complete by itself if it may be meant for etcd, or be opened by another name.
             let has_log = !access.is_file && !access.is_linked;
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, has_log);
-            Ok((engine, Some(Arc::new(log))))
+            let btree = Arc::downgrade(&engine);
+            Ok((engine, Some(Arc::new(log)), btree))
         }),
         #[cfg(feature = "lsm")]
         EngineKind::Lsm => Some(|fs, path, access| {
@@ -210,7 +241,7 @@ fn opener(kind: EngineKind) -> Option<Opener> {
             };
             let engine = LsmEngine::open_with_dictionaries(Arc::clone(fs), path, options)?;
             engine.set_row_cache_limit(32 << 20);
-            Ok((Arc::new(engine), None))
+            Ok((Arc::new(engine), None, WeakBtree::new()))
         }),
         #[cfg(not(all(feature = "btree", feature = "lsm")))]
         _ => None,
@@ -342,6 +373,8 @@ fn reject_foreign_files(fs: &DynFs, dir: &Path, kind: EngineKind) -> Result<()> 
 pub(super) struct Location {
     fs: DynFs,
     pub is_lsm: bool,
+    #[cfg_attr(not(feature = "btree"), expect(dead_code, reason = "it is empty"))]
+    pub btree: WeakBtree,
     index_memory: usize,
     access: Access,
 }
@@ -351,6 +384,7 @@ impl Location {
         Self {
             fs: Arc::clone(&options.fs),
             is_lsm: options.engine == Some(EngineKind::Lsm),
+            btree: options.btree.clone(),
             index_memory: options.index_memory,
             access: Access {
                 #[cfg(feature = "lsm")]
@@ -381,7 +415,7 @@ impl Location {
         };
         match (view, opener(EngineKind::Lsm).filter(|_| self.is_lsm)) {
             (Some(view), Some(open)) => {
-                let (copy, _) = open(&self.fs, staged.path(), Access::default())?;
+                let (copy, ..) = open(&self.fs, staged.path(), Access::default())?;
                 varve_backend::copy(&view, &*copy, &mut drop)?;
                 copy.prepare_reopening();
             }
@@ -411,7 +445,7 @@ impl Location {
         let Some(open) = opener(kind) else {
             return Ok(());
         };
-        let (engine, _) = open(&self.fs, &path, self.access)?;
+        let (engine, ..) = open(&self.fs, &path, self.access)?;
         let options = StoreOptions {
             manual: true,
             ..StoreOptions::default()

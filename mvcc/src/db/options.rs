@@ -24,9 +24,13 @@ pub struct DbOptions {
     pub(super) fs: varve_vfs::DynFs,
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub(super) access: FileAccess,
+    /// Set once the engine is open.
+    #[cfg(any(feature = "btree", feature = "lsm"))]
+    pub(super) btree: super::open::WeakBtree,
     #[cfg(feature = "lsm")]
     pub(super) compression: u8,
     pub(super) is_read_only: bool,
+    pub(super) has_concurrent_readers: bool,
     pub(super) index_memory: usize,
     pub(super) durability: Durability,
     pub(super) retention: Retention,
@@ -42,9 +46,12 @@ impl Default for DbOptions {
             fs: varve_vfs::RealFs::shared(),
             #[cfg(any(feature = "btree", feature = "lsm"))]
             access: FileAccess::default(),
+            #[cfg(any(feature = "btree", feature = "lsm"))]
+            btree: std::sync::Weak::new(),
             #[cfg(feature = "lsm")]
             compression: 1,
             is_read_only: false,
+            has_concurrent_readers: false,
             index_memory: 128 << 20,
             durability: Durability::Immediate,
             retention: Retention::default(),
@@ -161,7 +168,8 @@ impl DbOptions {
     /// Opens an existing database without changing its files. Writes return [`Error::ReadOnly`](crate::Error::ReadOnly).
     ///
     /// Any number of read-only databases can have a path open at once, in any processes, but not together with a writable
-    /// one: whichever comes second gets [`Error::Locked`](crate::Error::Locked). A reader needs no write permission, so it
+    /// one, unless both set [`concurrent_readers`](Self::concurrent_readers). Whichever comes second gets
+    /// [`Error::Locked`](crate::Error::Locked). A reader needs no write permission, so it
     /// works on a read-only file system. After a crash, each reader applies the log in its own memory.
     ///
     /// Expired keys are hidden instead of deleted, and the retention settings have no effect. This also opens the database
@@ -183,6 +191,37 @@ impl DbOptions {
     /// ```
     pub fn read_only(mut self, read_only: bool) -> Self {
         self.is_read_only = read_only;
+        self
+    }
+
+    /// Lets [read-only](Self::read_only) databases open beside the writer, in any processes. Set it on both sides.
+    ///
+    /// Such a reader shows one revision for as long as it is open. That has every commit that was durable before, and none
+    /// that a power cut could undo. Reopen it to see later ones; it cannot watch. The writer can stop, crash and restart
+    /// meanwhile.
+    ///
+    /// A reader never blocks a commit, but the writer [cannot reuse](crate::Db::bytes_pinned_by_readers) or
+    /// [erase](crate::Db::erase) the space of its revision until it closes or its process ends.
+    ///
+    /// This needs the B+tree, and a local file system on 64-bit Linux. Otherwise, opening fails. Such a writer does not lock
+    /// out the read-only opens of Varve 0.4 or bbolt, which are unsafe beside it.
+    ///
+    /// ```
+    /// # #[cfg(all(target_os = "linux", target_pointer_width = "64"))] {
+    /// # let dir = tempfile::tempdir().unwrap();
+    /// # let path = dir.path();
+    /// let options = varve_mvcc::Db::options().concurrent_readers(true);
+    /// let writer = options.clone().open(path)?;
+    /// writer.put("color", "red")?;
+    ///
+    /// let reader = options.read_only(true).open(path)?;
+    /// writer.put("color", "blue")?;
+    /// assert_eq!(reader.get("color")?, Some("red".into()));
+    /// # }
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn concurrent_readers(mut self, enabled: bool) -> Self {
+        self.has_concurrent_readers = enabled;
         self
     }
 

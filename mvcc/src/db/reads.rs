@@ -293,6 +293,11 @@ impl Db {
     /// ```
     pub fn watch_with(&self, options: WatchOptions) -> Result<Watcher> {
         let shared = self.shared();
+        if shared.is_concurrent_reader {
+            let reason =
+                "a concurrent reader stays at one revision, so it cannot watch; reopen it instead";
+            return Err(varve_backend::Error::invalid(reason).into());
+        }
         shared.await_base()?;
         let store = shared.store()?;
         Subscription::new(&shared.subscriptions, &store, options).map(Watcher)

@@ -81,6 +81,8 @@ pub(super) struct Shared {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub location: super::open::Location,
     pub is_read_only: bool,
+    /// Whether another process may commit changes, which this one never sees.
+    pub is_concurrent_reader: bool,
     pub subscriptions: Arc<Subscriptions>,
     pub durability: Durability,
     pub clock: Arc<dyn Clock>,
@@ -153,6 +155,7 @@ impl Shared {
             #[cfg(any(feature = "btree", feature = "lsm"))]
             location: super::open::Location::new(&options),
             is_read_only: options.is_read_only,
+            is_concurrent_reader: options.is_read_only && options.has_concurrent_readers,
             subscriptions,
             durability: options.durability,
             clock: options.clock,

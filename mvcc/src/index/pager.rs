@@ -19,6 +19,7 @@ use varve_backend::{Engine, IndexAccess, IndexFile};
 use super::page::{Extent, Page, UNIT};
 
 mod cache;
+mod holds;
 mod ledger;
 mod output;
 mod space;
@@ -180,6 +181,12 @@ impl Pager {
 
     pub(crate) fn has_file(&self) -> bool {
         self.file.get().is_some()
+    }
+
+    /// The file and the engine's newest commit, if other processes can read them.
+    fn shared_file(&self) -> Option<(&dyn IndexFile, u64)> {
+        let file = self.file.get()?;
+        Some((&**file, file.newest_commit()?))
     }
 
     /// False without a file, and true if its disk's free space is unknown.

@@ -4,6 +4,7 @@ mod access;
 mod any_index;
 mod any_key;
 mod any_log;
+mod bank;
 mod cold;
 mod cold_pages;
 mod collections;
@@ -30,6 +31,9 @@ mod metered;
 mod model;
 mod order;
 mod panics;
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+mod reader_processes;
+mod readers;
 mod recovery;
 mod retention;
 mod sessions;

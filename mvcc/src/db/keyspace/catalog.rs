@@ -47,6 +47,18 @@ impl Db {
         self.snapshot()?.keyspaces()
     }
 
+    /// For the dump tools: the name of the keyspace that has the stored key `key`, and the key within it.
+    #[doc(hidden)]
+    pub fn split_stored_key(key: &[u8]) -> Option<(&str, &[u8])> {
+        Prefix::split(key)
+    }
+
+    /// For the dump tools: the bytes that precede every stored key of a keyspace.
+    #[doc(hidden)]
+    pub fn stored_prefix(name: &str) -> Vec<u8> {
+        Prefix::of_name(name).key(&[])
+    }
+
     /// Deletes all keys of a keyspace, however large. Returns whether it had any.
     ///
     /// This is **not atomic**. It commits a few thousand keys at a time, in key order, so it needs little memory and does

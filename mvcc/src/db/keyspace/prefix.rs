@@ -26,10 +26,15 @@ impl Prefix {
 
     /// The keyspace whose ranges include the database's key `key`, if any.
     pub(super) fn of_key(key: &[u8]) -> Option<Self> {
+        let (name, rest) = Self::split(key)?;
+        (!rest.is_empty()).then(|| Self::of_name(name))
+    }
+
+    /// The name at the start of `key`, and the rest.
+    pub(super) fn split(key: &[u8]) -> Option<(&str, &[u8])> {
         let rest = key.strip_prefix(MARK)?;
         let len = rest.iter().position(|byte| *byte == TERMINATOR)?;
-        let name = str::from_utf8(&rest[..len]).ok()?;
-        (rest.len() > len + 1).then(|| Self::of_name(name))
+        Some((str::from_utf8(&rest[..len]).ok()?, &rest[len + 1..]))
     }
 
     pub(super) fn name(&self) -> &str {

@@ -4,6 +4,7 @@ use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock, Weak};
 
+use super::holds::{Hold, Holds, OPEN};
 use super::output::Output;
 use super::space::Space;
 use super::{Loaded, Pager, Pin};
@@ -40,6 +41,7 @@ pub(crate) struct Ledger {
     pins: Vec<Weak<u64>>,
     /// The extents that are not nodes.
     records: Vec<Extent>,
+    holds: Holds,
 }
 
 /// A page that existed in the generations `birth..death`.
@@ -61,6 +63,7 @@ impl Ledger {
             retired: Vec::new(),
             pins: Vec::new(),
             records: Vec::new(),
+            holds: Holds::default(),
         }
     }
 
@@ -88,7 +91,65 @@ impl Ledger {
         }
         self.space.rewind();
         self.unread_space = None;
+        self.hold_earlier_checkpoints(pager);
         Ok(())
+    }
+
+    /// An earlier writer's readers may use any part of the file that its last checkpoint does not.
+    fn hold_earlier_checkpoints(&mut self, pager: &Pager) {
+        let Some((file, newest)) = pager.shared_file() else {
+            return;
+        };
+        if !file.is_pinned(0..newest) {
+            return;
+        }
+        let (mut records, step) = (Vec::new(), ERASE_BYTES / UNIT);
+        loop {
+            let from = records.last().map_or(0, |last: &Extent| last.units().end);
+            let mut hole = self.space.next_hole(from, step);
+            if hole.is_empty() {
+                if !pager.reaches(hole.start * UNIT + 1) {
+                    break;
+                }
+                hole.end += step;
+            }
+            records.push(Extent {
+                start: hole.start,
+                len: u32::try_from((hole.end - hole.start) * UNIT).expect("a step is short"),
+                checksum: 0,
+            });
+            self.space.occupy(hole);
+        }
+        self.records.extend(&records);
+        self.holds.add(Hold {
+            commits: 0..newest,
+            _generation: None,
+            records,
+        });
+    }
+
+    /// Keeps a checkpoint for the readers of the commits from `since` on, or else of those after the newest one.
+    pub(crate) fn hold(&mut self, pin: &Pin, records: &[Extent], since: Option<u64>) {
+        if let Some((_, newest)) = pin.pager.shared_file() {
+            self.holds.add(Hold {
+                commits: since.unwrap_or(newest + 1)..OPEN,
+                _generation: Some(Arc::clone(&pin.generation)),
+                records: records.to_vec(),
+            });
+        }
+    }
+
+    /// Records that the engine's newest commit has the token of the checkpoint that was held last, or of none.
+    pub(crate) fn token_committed(&mut self, pager: &Pager, has_checkpoint: bool) {
+        if let Some((_, newest)) = pager.shared_file() {
+            self.holds.close(has_checkpoint.into(), newest);
+        }
+    }
+
+    fn release_records(&mut self, is_released: impl Fn(&Extent) -> bool) {
+        for record in self.records.extract_if(.., |record| is_released(record)) {
+            self.space.release(record.units());
+        }
     }
 
     /// Pins the newest generation.
@@ -157,6 +218,10 @@ impl Ledger {
 
     /// Releases the retired pages that no pin protects, and shortens the file if they were at its end.
     pub(crate) fn collect(&mut self, pager: &Pager) {
+        if let Some(file) = pager.file.get() {
+            let unused = self.holds.prune(&**file);
+            self.release_records(|record| unused.binary_search(record).is_ok());
+        }
         let pins = self.pins.iter().filter_map(Weak::upgrade);
         let pinned: Vec<u64> = pins.map(|generation| *generation).collect();
         let end_bytes = self.space.end_bytes();
@@ -201,16 +266,11 @@ impl Ledger {
         Ok(extent)
     }
 
-    /// Releases all other records.
+    /// Releases all other records, unless another process reads them.
     pub(crate) fn keep_records(&mut self, pager: &Pager, mut kept: Vec<Extent>) {
+        kept.extend(self.holds.records());
         kept.sort_unstable();
-        self.records.retain(|record| {
-            let is_kept = kept.binary_search(record).is_ok();
-            if !is_kept {
-                self.space.release(record.units());
-            }
-            is_kept
-        });
+        self.release_records(|record| kept.binary_search(record).is_err());
         self.collect(pager);
     }
 
