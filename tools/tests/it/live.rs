@@ -95,6 +95,78 @@ fn an_index_that_is_being_rewritten_is_verified() {
     }
 }
 
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_compacting_db_is_read_in_place_with_every_durable_commit() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::options().retain_revisions(0).open(dir.path()).unwrap();
+    let churn = |n: u32| {
+        let key = |i: u32| format!("{}", (n * 200 + i * 7919) % 10_000);
+        let written = db.transaction(|tx| (0..200).try_for_each(|i| tx.put(key(i), [7; 900])));
+        written.and_then(|()| db.compact(db.revision())).unwrap();
+    };
+    (0..50).for_each(churn);
+    let stop = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _stop = StopOnDrop(&stop);
+        let numbers = (0..).take_while(|_| !stop.load(Ordering::Relaxed));
+        scope.spawn(|| numbers.for_each(churn));
+        let commands: [&[&str]; 4] = [
+            &["get", "--raw", ".", "newest"],
+            &["check", "."],
+            &["hash-kv", "."],
+            &["index", "."],
+        ];
+        for (round, args) in commands.iter().cycle().take(8).enumerate() {
+            db.put("newest", round.to_string()).unwrap();
+            let mut dump = crate::tool::command("etcd-dump-db");
+            // A copy would fail.
+            let dump = dump.env("TMPDIR", "missing").current_dir(dir.path());
+            let output = dump.args(*args).output().unwrap();
+            assert!(output.status.success(), "{args:?}: {output:?}");
+            assert!(args[0] != "get" || output.stdout == round.to_string().as_bytes());
+        }
+    });
+}
+
+#[test]
+fn keyspaces_are_shown_and_selected_by_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = Db::open(dir.path().join("new")).unwrap();
+    db.put("ada", "plain").unwrap();
+    db.backup(dir.path().join("old")).unwrap();
+    for (keyspace, key) in [("a/b\n", "ada"), ("users", "ada"), ("users", "eu/bob")] {
+        db.keyspace(keyspace).put(key, keyspace).unwrap();
+    }
+    let dump = |line: &str| {
+        let args: Vec<_> = line.split(' ').collect();
+        let found = run_in(dir.path(), "etcd-dump-db", &args);
+        found.out + &found.err
+    };
+    assert_eq!(dump("get --raw --keyspace users new ada"), "users");
+    let ada = r#"keyspace="users" key="ada" revision=4 created=4 version=1 value="users""#;
+    assert_eq!(dump("history --keyspace users new ada").trim(), ada);
+    assert_eq!(
+        dump("get --prefix --keyspace users new ").lines().count(),
+        2
+    );
+    for (command, expected) in [
+        (
+            "get --keyspace user new ada",
+            r#"find keyspace="user" key "ada""#,
+        ),
+        ("diff --keys-only old new", r#"+ keyspace="a/b\n" "ada""#),
+        ("size new", "37  keyspace=\"users\" \"\"\n"),
+        ("size new", r#"keyspace="a/b\n" """#),
+        ("size --depth 2 new", r#"keyspace="users" "eu/""#),
+        ("size --keyspace users new", r#"keyspace="users" "eu/""#),
+        ("size --json new", r#""keyspace":"users""#),
+    ] {
+        let output = dump(command);
+        assert!(output.contains(expected), "{command}: {output}");
+    }
+}
+
 fn verify_index_beside(path: &Path, write: impl Fn(u32) + Sync, verdict: &str) {
     let stop = AtomicBool::new(false);
     std::thread::scope(|scope| {

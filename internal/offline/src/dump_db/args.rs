@@ -27,7 +27,7 @@ Examples:
 
 PATH is a data directory or a directory in it, a database file or a saved snapshot.
 A file may be compressed with gzip, zstd or zip.
-Files are not modified or locked, so the member may be running.
+Files are not modified and no writer is locked out, so the member may be running.
 Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.
 `get` and `history` also exit with 1 if no key matches, and `diff` if its inputs differ.";
 
@@ -180,6 +180,9 @@ pub(super) struct Keys {
     /// Select all keys that start with KEY
     #[arg(long)]
     pub(super) prefix: bool,
+    /// Look in this keyspace of an embedded database
+    #[arg(long, value_name = "NAME")]
+    pub(super) keyspace: Option<String>,
     /// Read KEY as hexadecimal, for binary keys
     #[arg(long)]
     pub(super) hex: bool,
@@ -214,6 +217,9 @@ pub(super) struct Get {
 pub(super) struct Size {
     /// Data directory or database file
     pub(super) path: PathBuf,
+    /// Look in this keyspace of an embedded database
+    #[arg(long, value_name = "NAME")]
+    pub(super) keyspace: Option<String>,
     /// Count only keys with this prefix, and group them by the segments after it
     #[arg(long)]
     pub(super) prefix: Option<OsString>,

@@ -1,4 +1,5 @@
-//! An embedded `Db` that is open or has crashed keeps its newest commits in a log, `db.wal`.
+//! An embedded `Db` that is open or has crashed keeps its newest commits in a log, `db.wal`. Its keys can be in named
+//! keyspaces.
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 
@@ -8,21 +9,38 @@ use varve_mvcc::Db;
 use varve_mvcc::schema::ALL_BUCKETS;
 use varve_vfs::DynFs;
 
+use crate::go_text::go_quoted;
+
 /// The log of a B+tree file, if it has one.
-pub(super) fn log_of(file: &Path) -> Option<PathBuf> {
-    Some(file.with_added_extension("wal")).filter(|log| log.is_dir())
+pub(super) fn log_of(fs: &DynFs, file: &Path) -> Option<PathBuf> {
+    let is_dir = |log: &PathBuf| fs.metadata(log).is_ok_and(|found| found.is_dir);
+    Some(file.with_added_extension("wal")).filter(is_dir)
 }
 
-/// Warns if the file has a log, which is left out for the given reason.
-pub(super) fn warn_of_log(file: &Path, reason: impl std::fmt::Display) {
-    if let Some(log) = log_of(file) {
-        // A closed stderr must not stop the dump.
-        drop(writeln!(
-            std::io::stderr(),
-            "warning: {} may have newer commits, which are not shown: {reason}",
-            log.display()
-        ));
+/// Warns of a log that is left out for the given reason.
+pub(super) fn warn_of_log(log: &Path, reason: &str) {
+    // A closed stderr must not stop the dump.
+    drop(writeln!(
+        std::io::stderr(),
+        "warning: {} may have newer commits, which are not shown: {reason}",
+        log.display()
+    ));
+}
+
+/// A quoted key, after the name of its keyspace if it is in one.
+pub(super) fn quoted_key(label: &str, key: &[u8]) -> String {
+    match Db::split_stored_key(key) {
+        Some((name, key)) => {
+            let (name, key) = (go_quoted(name.as_bytes()), go_quoted(key));
+            format!("keyspace={name} {label}{key}")
+        }
+        None => format!("{label}{}", go_quoted(key)),
     }
+}
+
+/// The stored form of `key`, in the keyspace of a `--keyspace` flag.
+pub(super) fn stored_key(keyspace: Option<&str>, key: &[u8]) -> Vec<u8> {
+    [&keyspace.map(Db::stored_prefix).unwrap_or_default(), key].concat()
 }
 
 /// Applies the log in memory, with the database's own recovery code.

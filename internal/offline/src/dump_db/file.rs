@@ -5,7 +5,8 @@
 //!    commit before it does not use, and its meta last; as long as a commit is the newest in the file,
 //!    nothing it uses has been written to. bbolt and `varve-backend-btree` both keep to this.
 //! 2. A file that does not hold still for a read, or is compressed, is replaced by a temporary copy. All reads go
-//!    through [`DbFile::fs`], in which the database's own path leads to that copy.
+//!    through [`DbFile::fs`], in which the database's own path leads to that copy. A running `Db` needs none, because it
+//!    keeps a pinned commit readable.
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -17,6 +18,7 @@ use varve_backend::bbolt::{META_LEN, Meta, MetaFault};
 use varve_backend::{Direction, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
+use varve_mvcc::Db;
 use varve_state::EngineKind;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::digest::Digest;
@@ -54,7 +56,7 @@ pub(crate) struct DbFile {
     /// Set if an embedded database's log is applied.
     log: Option<RefCell<Log>>,
     temp_dir: Option<PathBuf>,
-    /// The file system with the temporary copy, or why there is none. A failed copy is not tried again.
+    /// The file system with the temporary copy or the pinned commit, or why there is none. A failed copy is not tried again.
     copy: OnceCell<Result<DynFs, String>>,
 }
 
@@ -118,10 +120,11 @@ impl DbFile {
         temp_dir: Option<&Path>,
     ) -> Result<Self> {
         let file = Self::find(path, timeout, watched, temp_dir)?;
-        warn_of_log(
-            &file.path,
-            "this command reads only the tree; open and close the database to apply them",
-        );
+        if let Some(log) = file.embedded_log() {
+            let reason =
+                "this command reads only the tree; open and close the database to apply them";
+            warn_of_log(&log, reason);
+        }
         Ok(file)
     }
 
@@ -134,7 +137,7 @@ impl DbFile {
 
     /// The log of an embedded database that is open or has crashed.
     pub(crate) fn embedded_log(&self) -> Option<PathBuf> {
-        embedded::log_of(&self.path).filter(|_| !self.is_lsm())
+        embedded::log_of(&self.fs(), &self.path).filter(|_| !self.is_lsm())
     }
 
     /// Fails if a read had to leave out an embedded database's log.
@@ -211,7 +214,7 @@ impl DbFile {
     ) -> Result<Self> {
         let given = locate(path)?;
         let mut copy = OnceCell::new();
-        let (path, is_lsm) = match (given.kind, &given.snap) {
+        let (mut path, is_lsm) = match (given.kind, &given.snap) {
             // The engine reports what is wrong with a file whose first pages are destroyed.
             (Kind::Database | Kind::Empty | Kind::Unknown, _) => (path.to_owned(), false),
             (Kind::Packed(_), _) => {
@@ -225,13 +228,15 @@ impl DbFile {
             (Kind::OtherDir, _) => bail!("no database found in {}", path.display()),
             _ => return Err(given.unexpected("a database").into()),
         };
+        if !is_lsm && copy.get().is_none() {
+            path = Db::beside_sidecars(&path)?;
+            if let Some(pinned) = Db::pin_if_running(&RealFs::shared(), &path)? {
+                copy = Ok(ReadOnlyFs::new(pinned).shared()).into();
+            }
+        }
         Ok(Self {
             store: is_lsm.then(|| Store::new(path.clone(), timeout, watched)),
-            path: if is_lsm || copy.get().is_some() {
-                path
-            } else {
-                varve_mvcc::Db::beside_sidecars(&path)?
-            },
+            path,
             given,
             timeout,
             watched,

@@ -10,6 +10,7 @@ use varve_proto::mvccpb::KeyValue;
 
 use super::args::{Get, Keys};
 use super::decode;
+use super::embedded::{quoted_key, stored_key};
 use super::file::DbFile;
 use super::keyspace::Latest;
 use super::recover::{self, Recovered, Row};
@@ -34,6 +35,7 @@ impl Selector {
                 format!("failed to parse key {key}: expected pairs of hexadecimal digits")
             })?;
         }
+        let key = stored_key(args.keyspace.as_deref(), &key);
         let is_prefix = args.prefix;
         Ok(Self { key, is_prefix })
     }
@@ -45,8 +47,7 @@ impl Selector {
     }
 
     fn describe(&self) -> String {
-        let kind = if self.is_prefix { "prefix" } else { "key" };
-        format!("{kind} {}", go_quoted(&self.key))
+        quoted_key(if self.is_prefix { "prefix " } else { "key " }, &self.key)
     }
 }
 
@@ -170,8 +171,8 @@ fn warn_if_suspect(
         return Ok(());
     }
     console.warn(&format_args!(
-        "key {} at revision {} may be corrupt: a page checksum does not match",
-        go_quoted(&KeyValue::decode(stored.clone())?.key),
+        "{} at revision {} may be corrupt: a page checksum does not match",
+        quoted_key("key ", &KeyValue::decode(stored.clone())?.key),
         row.revision.main
     ))
 }
@@ -198,8 +199,8 @@ fn print(row: RowKey, stored: &Bytes, args: &Keys, console: &mut Console<'_>) ->
     }
     write!(
         console.out,
-        "key={} revision={}",
-        go_quoted(&kv.key),
+        "{} revision={}",
+        quoted_key("key=", &kv.key),
         row.revision.main
     )?;
     if row.tombstone {

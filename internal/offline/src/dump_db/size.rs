@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use anyhow::Result;
 use serde_json::json;
 use varve_kubernetes::Filter;
+use varve_mvcc::Db;
 
 use super::args::Size;
+use super::embedded::{quoted_key, stored_key};
 use super::file::DbFile;
 use super::keyspace::Latest;
 use super::recover;
 use crate::console::Console;
-use crate::go_text::go_quoted;
 use crate::json_text::bytes_value;
 use crate::objects;
 
@@ -37,6 +38,7 @@ pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result
         .as_deref()
         .unwrap_or_default()
         .as_encoded_bytes();
+    let prefix = &stored_key(args.keyspace.as_deref(), prefix)[..];
     let (mut tally, recovered) = recover::fold(db, |tally: &mut Tally, row| {
         let filter = tally.filter.get_or_insert_with(|| args.objects.filter());
         let value = (!row.key.tombstone).then_some(&row.kv.value[..]);
@@ -73,20 +75,23 @@ pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result
     }
     if args.json {
         for (prefix, usage) in &groups {
-            let object = json!({
+            let mut object = json!({
                 "prefix": bytes_value(prefix),
                 "keys": usage.keys,
                 "live_bytes": usage.live_bytes,
                 "revisions": usage.revisions,
                 "total_bytes": usage.total_bytes,
             });
+            if let Some((name, _)) = Db::split_stored_key(prefix) {
+                object["keyspace"] = name.into();
+            }
             writeln!(console.out, "{object}")?;
         }
     } else {
         console.heading("      keys     live bytes  revisions    total bytes  prefix")?;
         let rows = groups
             .iter()
-            .map(|(prefix, usage)| (go_quoted(prefix), *usage));
+            .map(|(prefix, usage)| (quoted_key("", prefix), *usage));
         for (label, usage) in rows.chain([("total".to_owned(), total)]) {
             writeln!(
                 console.out,
@@ -100,9 +105,14 @@ pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result
 }
 
 /// The key up to its `depth`-th separator after the prefix, or the whole key if it has fewer.
-/// A separator directly after the prefix does not count.
+/// A separator directly after the prefix does not count. A keyspace is one segment.
 fn group<'a>(key: &'a [u8], prefix_len: usize, args: &Size) -> &'a [u8] {
-    let mut ends = (prefix_len + 1..key.len()).filter(|at| key[*at] == args.separator);
-    let end = ends.nth(args.depth as usize - 1);
+    let start = Db::split_stored_key(key).map_or(0, |(_, rest)| key.len() - rest.len());
+    let keyspace = (start > prefix_len).then(|| start - 1);
+    let ends = (start.max(prefix_len) + 1..key.len()).filter(|at| key[*at] == args.separator);
+    let end = keyspace
+        .into_iter()
+        .chain(ends)
+        .nth(args.depth as usize - 1);
     end.map_or(key, |end| &key[..=end])
 }

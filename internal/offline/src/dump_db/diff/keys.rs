@@ -10,10 +10,11 @@ use varve_proto::mvccpb::KeyValue;
 
 use crate::console::Console;
 use crate::dump_db::args::Diff;
+use crate::dump_db::embedded::quoted_key;
 use crate::dump_db::file::DbFile;
 use crate::dump_db::keyspace::Latest;
 use crate::dump_db::recover::{self, plural};
-use crate::go_text::{go_quoted, hex};
+use crate::go_text::hex;
 use crate::id::Id;
 use crate::json_text::bytes_value;
 use crate::objects;
@@ -160,7 +161,7 @@ pub(super) fn run(dbs: [&DbFile; 2], args: &Diff, console: &mut Console<'_>) -> 
             });
             writeln!(console.out, "{object}")?;
         } else {
-            writeln!(console.out, "{mark} {} {detail}", go_quoted(key))?;
+            writeln!(console.out, "{mark} {} {detail}", quoted_key("", key))?;
         }
     }
     let same = keys.len() - removed - added - changed;

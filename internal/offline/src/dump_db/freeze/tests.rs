@@ -160,9 +160,12 @@ fn a_failure_is_not_reported_as_a_timeout() {
 #[test]
 fn the_log_of_an_embedded_database_is_applied_to_the_copy() {
     let dir = tempfile::tempdir().unwrap();
-    let embedded = varve_mvcc::Db::open(dir.path()).unwrap();
-    embedded.put("k", "first").unwrap();
+    let open = || varve_mvcc::Db::open(dir.path()).unwrap();
+    open().put("k", "first").unwrap();
+    std::fs::create_dir(dir.path().join("db.wal")).unwrap();
+    // It is not pinned, because its writer starts later.
     let db = DbFile::locate_with_log(dir.path(), Duration::ZERO, false).unwrap();
+    let embedded = open();
     let mut revisions = Vec::new();
     let found = db.steady(|| {
         // This commits the tree, so only the log has the next write.
