@@ -1,5 +1,5 @@
 //! Everything that takes part: our engines, and other databases behind the features.
-use crate::ours::{self, Adapter};
+use crate::ours::Adapter;
 #[cfg(feature = "light-peers")]
 use crate::peers;
 use crate::setting::Setting;
@@ -7,10 +7,10 @@ use crate::store::Entrant;
 
 /// Those that are asked for, in the order of the columns.
 pub(crate) fn all(setting: &Setting) -> Vec<Entrant> {
-    let ours = ours::ALL.iter().map(|ours| Entrant {
+    let ours = crate::shared::engines::ALL.iter().map(|ours| Entrant {
         name: ours.name,
         is_persistent: ours.is_persistent,
-        open: Box::new(|fs, dir| Ok(Box::new(Adapter::new((ours.open)(fs, dir)?)))),
+        open: Box::new(|fs, dir| Ok(Box::new(Adapter::new(ours.open(fs, dir)?)))),
     });
     #[cfg(feature = "light-peers")]
     let ours = ours.chain(peers::all(setting));

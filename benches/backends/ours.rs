@@ -1,70 +1,22 @@
-//! Our engines, and the one adapter that all of them share.
+//! The adapter that all registered engines share.
 use std::ops::Range;
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use bytes::{Bytes, BytesMut};
-use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, MemoryEngine, Snapshot};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_backend_lsm::{LsmEngine, LsmOptions};
-use varve_vfs::DynFs;
+use varve_backend::{Batch, Bucket, Direction, Engine, KeyRange, Snapshot};
 
 use crate::setting::Setting;
+use crate::shared::engines::{ALL, Registered};
 use crate::store::Revisions;
 use crate::workload::{Values, consume, revision};
 
 /// The bucket of revisions.
 pub(crate) const KEY: Bucket = Bucket::new("key");
 
-/// One of our engines.
-pub(crate) struct Ours {
-    pub(crate) name: &'static str,
-    /// Whether content outlives the process.
-    pub(crate) is_persistent: bool,
-    /// Opens the store in a directory, with the options of the server.
-    pub(crate) open: fn(DynFs, &Path) -> varve_backend::Result<Arc<dyn Engine>>,
-}
-
-/// A new engine needs an entry here and a dependency. The first one is what the others are compared with.
-pub(crate) const ALL: &[Ours] = &[
-    Ours {
-        name: "btree",
-        is_persistent: true,
-        open: |fs, dir| {
-            let options = BtreeOptions {
-                initial_map_bytes: 10 << 30,
-                sidecars: true,
-                ..BtreeOptions::default()
-            };
-            Ok(Arc::new(BtreeEngine::open_with_checksums(
-                fs,
-                dir.join("db"),
-                options,
-            )?))
-        },
-    },
-    Ours {
-        name: "lsm",
-        is_persistent: true,
-        open: |fs, dir| {
-            Ok(Arc::new(LsmEngine::open(
-                fs,
-                dir.join("lsm"),
-                LsmOptions::default(),
-            )?))
-        },
-    },
-    Ours {
-        name: "memory",
-        is_persistent: false,
-        open: |_, _| Ok(Arc::new(MemoryEngine::new())),
-    },
-];
-
 /// The engines for a trial: those that are asked for and have files.
-pub(crate) fn persistent(setting: &Setting) -> impl Iterator<Item = &'static Ours> {
-    let wanted = |ours: &&Ours| ours.is_persistent && setting.wants(ours.name);
+pub(crate) fn persistent(setting: &Setting) -> impl Iterator<Item = &'static Registered> {
+    let wanted = |ours: &&Registered| ours.is_persistent && setting.wants(ours.name);
     ALL.iter().filter(wanted)
 }
 

@@ -93,7 +93,8 @@ impl Cell {
             has_cold_reads: step.cache != Cache::Warm,
             ..scenario.tuning
         };
-        let open = contenders::find(&self.contender, step.suite).and_then(|found| found.open);
+        let open =
+            contenders::find(&self.contender, step.suite).and_then(|found| found.open.as_ref());
         let open = open.context("this build lacks the contender")?;
         let open = || open(&self.dir, tuning).context("failed to open the database");
         let session = Session {

@@ -15,7 +15,7 @@ use crate::step::{Cache, Outcome, Scenario};
 struct Runner<'a> {
     settings: &'a Settings,
     /// The columns of the current scenario.
-    contenders: Vec<&'a Contender>,
+    contenders: Vec<&'static Contender>,
     rng: fastrand::Rng,
     failures: Vec<String>,
 }
@@ -24,7 +24,7 @@ struct Runner<'a> {
 pub(crate) fn run(
     settings: &Settings,
     scenarios: &[Scenario],
-    contenders: &[&Contender],
+    contenders: &[&'static Contender],
 ) -> Result<Vec<String>> {
     let began = Instant::now();
     let mut runner = Runner {
@@ -45,7 +45,7 @@ pub(crate) fn run(
                 .contenders
                 .retain(|c| c.name != ["lsm", "btree"][index % 2]);
         }
-        let columns: Vec<_> = runner.contenders.iter().map(|c| c.title).collect();
+        let columns: Vec<_> = runner.contenders.iter().map(|c| &*c.title).collect();
         let steps = scenario.steps.iter();
         let selected = steps.filter(|step| step.is_selected(settings));
         let mut rows: Vec<_> = selected.map(|s| Row::new(s, &columns)).collect();
@@ -100,7 +100,7 @@ impl Runner<'_> {
                     None => self
                         .cell(&cell, scenario, root.path())
                         .unwrap_or_else(|error| {
-                            let (step, title) = (step.full_name(), contender.title);
+                            let (step, title) = (step.full_name(), &contender.title);
                             let failure = format!("failed to run {step} on {title}: {error:#}");
                             println!("{failure}");
                             self.failures.push(failure);

@@ -6,7 +6,7 @@ use anyhow::Result;
 
 use super::emulation;
 
-pub(crate) type Open = fn(&Path, Tuning) -> Result<Box<dyn Database>>;
+pub(crate) type Open = Box<dyn Fn(&Path, Tuning) -> Result<Box<dyn Database>> + Send + Sync>;
 
 /// Receives a value, or `None` for a missing key.
 pub(crate) type OnValue<'a> = &'a mut dyn FnMut(Option<&[u8]>) -> Result<()>;

@@ -4,6 +4,7 @@
 pub(crate) mod adapters;
 pub(crate) mod database;
 mod emulation;
+pub(crate) mod engines;
 // The path makes its modules files of this directory, as they are for `mvcc/benches`.
 #[path = "measure.rs"]
 mod measure;

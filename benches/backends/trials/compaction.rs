@@ -6,8 +6,9 @@ use bytes::Bytes;
 use varve_mvcc::Store;
 use varve_vfs::RealFs;
 
-use crate::ours::{self, Ours};
+use crate::ours;
 use crate::setting::Setting;
+use crate::shared::engines::Registered;
 use crate::shared::latency::Latencies;
 use crate::shared::table::Table;
 use crate::workload::numbers;
@@ -39,9 +40,9 @@ pub(crate) fn run(setting: &Setting) -> Result<Table> {
     Ok(table)
 }
 
-fn measure(table: &mut Table, setting: &Setting, ours: &Ours, superseded: u64) -> Result<()> {
+fn measure(table: &mut Table, setting: &Setting, ours: &Registered, superseded: u64) -> Result<()> {
     let dir = setting.directory()?;
-    let store = Store::open_engine((ours.open)(RealFs::shared(), dir.path())?)?;
+    let store = Store::open_engine(ours.open(RealFs::shared(), dir.path())?)?;
     let keys = setting.operations(KEYS);
     let mut places = (0..keys).chain(numbers(1, superseded, keys)).peekable();
     while places.peek().is_some() {

@@ -31,7 +31,7 @@ pub(crate) fn run(setting: &Setting) -> Result<Table> {
     );
     for ours in ours::persistent(setting) {
         let dir = setting.directory()?;
-        let engine = (ours.open)(RealFs::shared(), dir.path())?;
+        let engine = ours.open(RealFs::shared(), dir.path())?;
         let meter = Meter::start();
         let (mut next, mut data) = (0, 0);
         while data < wanted {

@@ -11,8 +11,9 @@ use anyhow::{Context, Result, ensure};
 use varve_vfs::RealFs;
 
 use super::bed::{PAIR_LEN, VALUE_LEN, append, file_bytes, fill as fill_with, mib};
-use crate::ours::{self, KEY, Ours};
+use crate::ours::{self, KEY};
 use crate::setting::Setting;
+use crate::shared::engines::Registered;
 use crate::shared::process::{anonymous_bytes, resident_bytes};
 use crate::shared::table::Table;
 use crate::workload::{Values, revision};
@@ -102,14 +103,16 @@ fn text(path: &Path) -> Result<&str> {
         .context("the name of the directory is no UTF-8")
 }
 
-fn find(name: &str) -> Result<&'static Ours> {
-    let found = ours::ALL.iter().find(|ours| ours.name == name);
+fn find(name: &str) -> Result<&'static Registered> {
+    let found = crate::shared::engines::ALL
+        .iter()
+        .find(|ours| ours.name == name);
     found.with_context(|| format!("no engine is called {name}"))
 }
 
 /// The child that fills a store. It prints the number of revisions after each commit.
 pub(crate) fn fill(engine: &str, dir: &str, revisions: &str, ending: &str) -> Result<()> {
-    let engine = (find(engine)?.open)(RealFs::shared(), Path::new(dir))?;
+    let engine = find(engine)?.open(RealFs::shared(), Path::new(dir))?;
     let mut out = std::io::stdout().lock();
     // A parent that is gone is noticed by the commits below.
     let mut told = |next: u64| writeln!(out, "{next}").and_then(|()| out.flush());
@@ -131,7 +134,7 @@ pub(crate) fn open(engine: &str, dir: &str, revisions: &str) -> Result<()> {
     let last = revisions.parse::<u64>()? - 1;
     let ours = find(engine)?;
     let began = Instant::now();
-    let engine = (ours.open)(RealFs::shared(), Path::new(dir))?;
+    let engine = ours.open(RealFs::shared(), Path::new(dir))?;
     let value = engine.snapshot()?.get(KEY, &revision(last))?;
     let took = began.elapsed();
     value.with_context(|| format!("revision {last} was acknowledged and is lost"))?;

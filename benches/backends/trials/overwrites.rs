@@ -63,7 +63,7 @@ fn run(setting: &Setting, kind: Kind) -> Result<Table> {
     );
     for ours in ours::persistent(setting) {
         let dir = setting.directory()?;
-        let engine = (ours.open)(RealFs::shared(), dir.path())?;
+        let engine = ours.open(RealFs::shared(), dir.path())?;
         fill(&*engine, keys, |_| {})?;
         let mut work = Work::new(kind, keys);
         let began = Instant::now();

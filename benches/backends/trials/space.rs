@@ -7,8 +7,9 @@ use varve_backend::{Backend, BackendOptions};
 use varve_vfs::RealFs;
 
 use super::bed::{PAIR_LEN, VALUE_LEN, file_bytes, fill, mib, value};
-use crate::ours::{self, KEY, Ours};
+use crate::ours::{self, KEY};
 use crate::setting::Setting;
+use crate::shared::engines::Registered;
 use crate::shared::figures::ratio;
 use crate::shared::latency::Latencies;
 use crate::shared::table::Table;
@@ -42,12 +43,12 @@ pub(crate) fn run(setting: &Setting) -> Result<Table> {
 fn measure(
     table: &mut Table,
     setting: &Setting,
-    ours: &Ours,
+    ours: &Registered,
     revisions: u64,
     length: Duration,
 ) -> Result<()> {
     let dir = setting.directory()?;
-    let engine = (ours.open)(RealFs::shared(), dir.path())?;
+    let engine = ours.open(RealFs::shared(), dir.path())?;
     fill(&*engine, revisions, |_| {})?;
     let files = file_bytes(dir.path());
     let backend = Backend::open(engine, BackendOptions::default())?;

@@ -7,6 +7,8 @@
 //! - `get`, `range`, `readers`: On that database: 0.6N gets; 0.15N ranges of 10; 0.6N gets shared by four threads.
 //! - `cold-get`: Gets of one key in 500, after flushing memtables and evicting the files from the page cache.
 //! - `overwrite`: 2N overwrites of randomly drawn keys, in durable batches of 1,000.
+//! - `resident-get`, `resident-range`, `resident-overwrite`: The same data, with `Db`'s default index budget and caches
+//!   that hold the other stores' data: 3N gets; N/2 ranges of 10; 2N overwrites.
 //! - `age`: N/4 pairs of 1 KiB are overwritten three times. Here and in YCSB, `Db`'s index and the other stores' data
 //!   fit in their caches.
 //! - `cached-get`: 3N random gets on that aged database.
@@ -26,6 +28,8 @@
 //! - `engines/ascending-insert`, `engines/random-insert`: 2N keys in durable batches of 10,000. Varve's engines run
 //!   behind a `Backend`, without revisions.
 //! - `engines/ascending-get`, `engines/random-get`: N/2 random gets after each of those loads.
+//! - `engines/overwrite`, `engines/range`: After the random load, N/2 overwrites in durable batches of 1,000, and then
+//!   0.15N ranges of 10.
 //! - `wal/append`, `wal/batch`: Durable appends of 1 KB: N/10 single ones, and N/2 in batches of 100.
 //! - `wal/replay`: Opening the log and reading those N/2 entries.
 use super::{KIB_VALUES, row, scenario, setup};
@@ -71,6 +75,13 @@ pub(super) fn headline(settings: &Settings) -> Vec<Scenario> {
             row("overwrite", "Durable batches of 1,000 overwrites", Fresh(run::overwrite_batches))
                 .work(keys).per_key().show(&[Cpu, Written, Disk, Memory, P99]),
         ]).tuned(scaled),
+        scenario(RANDOM, VALUES, keys, vec![
+            setup("load", run::load_without_rewrite),
+            row("resident-get", "The same data, large caches: get", Warm(run::get)).work(n * 3).show(&[Cpu]),
+            row("resident-range", "Then a range of 10", Warm(run::range)).work(n / 2).show(&[Cpu]),
+            row("resident-overwrite", "Then durable batches of 1,000 overwrites", Warm(run::overwrite_batches))
+                .work(keys).per_key().show(&[Cpu, Written]),
+        ]).tuned(resident),
         scenario(RANDOM, KIB_VALUES, n / 4, vec![
             setup("load", run::load),
             row("age", "Pairs of 1 KiB, large caches: overwrite three times the data", Fresh(run::age))
@@ -119,9 +130,16 @@ pub(super) fn engines(settings: &Settings) -> Vec<Scenario> {
             .required().per_key().show(&[Cpu, Written]),
         row(get, format!("Random get after {word} inserts"), Warm(run::get)).work(n / 2),
     ]).tuned(scaled(settings));
+    let mut random = ordered(Order::Random, "random", ["random-insert", "random-get"]);
+    // The last step checks the data.
+    let last = random.steps.len() - 1;
+    random.steps.splice(last..last, [
+        row("overwrite", "Then durable batches of 1,000 overwrites", Fresh(run::overwrite_batches)).work(n / 2).per_key().show(&[Cpu]),
+        row("range", "Then a range of 10", Warm(run::range)).work(n * 3 / 20),
+    ]);
     vec![
         ordered(Order::Presorted, "ascending", ["ascending-insert", "ascending-get"]),
-        ordered(Order::Random, "random", ["random-insert", "random-get"]),
+        random,
     ]
 }
 

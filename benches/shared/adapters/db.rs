@@ -123,6 +123,9 @@ impl Reader for Snapshot {
     }
 
     fn scan(&self, start: &[u8], limit: usize, on_pair: OnPair<'_>) -> Result<()> {
-        self.range(start..).visit(limit, on_pair)
+        self.range(start..).take(limit).try_for_each(|pair| {
+            let (key, value) = pair?;
+            on_pair(&key, &value)
+        })
     }
 }

@@ -1,42 +1,17 @@
 //! Varve's engines without `Db`: user keys, no revisions, and a `Backend` in front for buffered writes.
-use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::Result;
 use bytes::Bytes;
-use varve_backend::{Backend, BackendOptions, Bucket, Direction, Guard, KeyRange, View};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_backend_lsm::{LsmEngine, LsmOptions};
-use varve_vfs::RealFs;
+use varve_backend::{Backend, BackendOptions, Bucket, Direction, Engine, Guard, KeyRange, View};
 
 use crate::shared::database::{
-    Commit, Database, Fill, Modify, OnPair, OnValue, Query, Reader, Tuning, Writer,
+    Commit, Database, Fill, Modify, OnPair, OnValue, Query, Reader, Writer,
 };
 
 const DATA: Bucket = Bucket::new("data");
 
-pub(crate) fn open_btree(dir: &Path, _: Tuning) -> Result<Box<dyn Database>> {
-    let options = BtreeOptions {
-        sidecars: true,
-        ..BtreeOptions::default()
-    };
-    let engine = Arc::new(BtreeEngine::open_with_checksums(
-        RealFs::shared(),
-        dir.join("db"),
-        options,
-    )?);
-    Ok(Box::new(Backend::open(engine, BackendOptions::default())?))
-}
-
-pub(crate) fn open_lsm(dir: &Path, tuning: Tuning) -> Result<Box<dyn Database>> {
-    let mut options = LsmOptions::default();
-    if let Some(bytes) = tuning.cache {
-        options.cache_bytes = usize::try_from(bytes)?;
-    }
-    if let Some(bytes) = tuning.write_buffer {
-        (options.memory_bytes, options.segment_bytes) = (usize::try_from(bytes)?, bytes);
-    }
-    let engine = Arc::new(LsmEngine::open(RealFs::shared(), dir, options)?);
+pub(crate) fn open(engine: Arc<dyn Engine>) -> Result<Box<dyn Database>> {
     Ok(Box::new(Backend::open(engine, BackendOptions::default())?))
 }
 
