@@ -5,7 +5,7 @@
 
 use std::collections::VecDeque;
 use std::fmt;
-use std::iter::FusedIterator;
+use std::iter::{FusedIterator, Take};
 use std::ops::ControlFlow;
 
 use bytes::Bytes;
@@ -102,6 +102,17 @@ impl Iter {
     /// Makes the values of all pairs that are not buffered yet empty.
     pub(super) fn keys_only(mut self) -> Self {
         self.keys_only = true;
+        self
+    }
+
+    /// [`Iterator::take`], except that it looks up the first `limit` pairs together.
+    pub fn take(self, limit: usize) -> Take<Self> {
+        Iterator::take(self.expecting(limit), limit)
+    }
+
+    /// Sizes the next chunk for a caller that wants this many pairs.
+    pub(super) fn expecting(mut self, pairs: usize) -> Self {
+        self.chunk_pairs = pairs.clamp(1, MAX_CHUNK_PAIRS);
         self
     }
 

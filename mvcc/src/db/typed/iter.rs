@@ -1,7 +1,7 @@
 //! Decodes the pairs of a range.
 
 use std::fmt;
-use std::iter::FusedIterator;
+use std::iter::{FusedIterator, Take};
 
 use bytes::Bytes;
 
@@ -30,6 +30,12 @@ impl<K: TypedKey, V: ValueCodec, I> TypedIter<K, V, I> {
 }
 
 impl<K: TypedKey, V: ValueCodec> TypedIter<K, V> {
+    /// [`Iterator::take`], except that it looks up the first `limit` pairs together.
+    pub fn take(self, limit: usize) -> Take<Self> {
+        let pairs = self.pairs.expecting(limit);
+        Iterator::take(Self { pairs, ..self }, limit)
+    }
+
     /// Iterates over the remaining keys, without reading or decoding their values.
     pub fn keys(self) -> impl DoubleEndedIterator<Item = Result<K>> {
         self.pairs

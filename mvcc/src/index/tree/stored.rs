@@ -43,7 +43,7 @@ pub(super) fn buffered<'p>(page: &'p Page, key: &[u8]) -> Option<Input<'p>> {
 
 /// A position among encoded entries. Each one's revision is relative to the previous one's.
 #[derive(Clone, Copy)]
-pub(super) struct Cursor<'a> {
+struct Cursor<'a> {
     input: Input<'a>,
     previous: Revision,
 }
@@ -64,7 +64,7 @@ impl<'a> Cursor<'a> {
     }
 
     /// The entry's value and weight.
-    pub(super) fn decode<V: Value>(mut self, page: &Page) -> Option<(V, u32)> {
+    fn decode<V: Value>(mut self, page: &Page) -> Option<(V, u32)> {
         decode_entry(page, &mut self.previous, &mut self.input)
     }
 }
@@ -92,36 +92,77 @@ pub(super) fn search<V: Value>(page: &Page, key: &[u8], pager: &Pager) -> Loaded
         .map(Some)
 }
 
-pub(super) type Entries<'a> = SmallVec<[(KeyParts<'a>, Cursor<'a>); MAX_ENTRIES]>;
+/// Where an entry is encoded.
+#[derive(Clone, Copy)]
+enum Source<'a> {
+    /// At this position in the leaf.
+    Leaf(usize),
+    Buffer(Input<'a>),
+}
 
-/// Fills `entries` with those from `start` to `end`, including buffered ones. Returns the number of entries before them, or
-/// `None` if the leaf is invalid.
-pub(super) fn select<'a, V: Value>(
-    page: &'a Page,
-    mut input: Input<'a>,
-    [start, end]: [Option<&[u8]>; 2],
-    entries: &mut Entries<'a>,
-) -> Option<usize> {
-    let keys = EncodedKeys::parse(&mut input, MAX_ENTRIES)?;
-    let position = |key| keys.search(key).unwrap_or_else(|i| i);
-    let first = start.map_or(0, position);
-    let mut cursor = Cursor::new(input).skip::<V>(first)?;
-    for i in first..end.map_or(keys.len(), position) {
-        let [prefix, suffix] = keys.parts(i);
-        entries.push((KeyParts { prefix, suffix }, cursor));
-        cursor = cursor.skip::<V>(1)?;
-    }
-    let mut before = first;
-    for (key, entry) in changes(page) {
-        if start.is_some_and(|start| key < start) {
-            before += usize::from(keys.search(key).is_err());
-        } else if end.is_none_or(|end| key < end) {
-            let entry = (KeyParts::whole(key), Cursor::new(entry));
-            match entries.binary_search_by(|(other, _)| other.compare(key)) {
-                Ok(i) => entries[i] = entry,
-                Err(i) => entries.insert(i, entry),
+/// The entries of a key range in one leaf, including buffered ones.
+#[derive(Default)]
+pub(super) struct Selection<'a> {
+    entries: SmallVec<[(KeyParts<'a>, Source<'a>); MAX_ENTRIES]>,
+    /// The cursors from position `first` on. They are found on demand, because most ranges end before their leaf does.
+    cursors: SmallVec<[Cursor<'a>; MAX_ENTRIES]>,
+    first: usize,
+}
+
+impl<'a> Selection<'a> {
+    /// Selects the entries from `start` to `end`. Returns the number of entries before them, or `None` if the leaf is invalid.
+    pub(super) fn fill<V: Value>(
+        &mut self,
+        page: &'a Page,
+        mut input: Input<'a>,
+        [start, end]: [Option<&[u8]>; 2],
+    ) -> Option<usize> {
+        let keys = EncodedKeys::parse(&mut input, MAX_ENTRIES)?;
+        let position = |key| keys.search(key).unwrap_or_else(|i| i);
+        self.first = start.map_or(0, position);
+        self.cursors.push(Cursor::new(input).skip::<V>(self.first)?);
+        let entries = &mut self.entries;
+        entries.extend((self.first..end.map_or(keys.len(), position)).map(|i| {
+            let [prefix, suffix] = keys.parts(i);
+            (KeyParts { prefix, suffix }, Source::Leaf(i))
+        }));
+        let mut before = self.first;
+        for (key, entry) in changes(page) {
+            if start.is_some_and(|start| key < start) {
+                before += usize::from(keys.search(key).is_err());
+            } else if end.is_none_or(|end| key < end) {
+                let entry = (KeyParts::whole(key), Source::Buffer(entry));
+                match entries.binary_search_by(|(other, _)| other.compare(key)) {
+                    Ok(i) => entries[i] = entry,
+                    Err(i) => entries.insert(i, entry),
+                }
             }
         }
+        (before + entries.len() <= page.counts.keys).then_some(before)
     }
-    (before + entries.len() <= page.counts.keys).then_some(before)
+
+    pub(super) fn len(&self) -> usize {
+        self.entries.len()
+    }
+
+    /// The key, value and weight of selected entry `i`, or `None` if the leaf is invalid.
+    pub(super) fn decode<V: Value>(
+        &mut self,
+        i: usize,
+        page: &Page,
+    ) -> Option<(KeyParts<'a>, V, u32)> {
+        let (key, source) = self.entries[i];
+        let cursor = match source {
+            Source::Buffer(entry) => Cursor::new(entry),
+            Source::Leaf(position) => {
+                while self.first + self.cursors.len() <= position {
+                    let next = self.cursors.last()?.skip::<V>(1)?;
+                    self.cursors.push(next);
+                }
+                self.cursors[position - self.first]
+            }
+        };
+        let (value, weight) = cursor.decode(page)?;
+        Some((key, value, weight))
+    }
 }

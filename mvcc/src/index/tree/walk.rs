@@ -155,13 +155,11 @@ impl<E: FnMut(&Subtree) -> bool, F> Walk<'_, E, F> {
         let pager = &self.pin.pager;
         let scratch = &mut [0; NODE_BYTES];
         let bytes = or_break(pager.read_node(page.extent, scratch))?;
-        let mut entries = stored::Entries::new();
-        let before =
-            stored::select::<V>(page, Input(&bytes), [edges.start, edges.end], &mut entries);
+        let mut entries = stored::Selection::default();
+        let before = entries.fill::<V>(page, Input(&bytes), [edges.start, edges.end]);
         let position = position + or_break(pager.verified(before))?;
         for i in self.order.positions(0, entries.len()) {
-            let (key, entry) = entries[i];
-            let (value, weight) = or_break(pager.verified(entry.decode(page)))?;
+            let (key, value, weight) = or_break(pager.verified(entries.decode(i, page)))?;
             (self.each)(Visited {
                 key,
                 value: &value,

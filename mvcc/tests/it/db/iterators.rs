@@ -146,7 +146,10 @@ fn read_ahead_is_bounded() {
         ahead.max().unwrap()
     };
     fill(&db, IN_A_ROW);
-    assert_eq!(max_ahead(&mut db.range(..).unwrap().take(1)), 3);
+    assert_eq!(max_ahead(&mut db.range(..).unwrap().rev().take(1)), 3);
+    for limit in [1, 10] {
+        assert_eq!(max_ahead(&mut db.range(..).unwrap().take(limit)), limit);
+    }
     assert_eq!(max_ahead(&mut db.range(..).unwrap()), 256);
     assert_eq!(max_ahead(&mut db.range(..).unwrap().rev()), 256);
 
