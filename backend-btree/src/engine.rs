@@ -27,7 +27,7 @@ use varve_backend::{
     Batch, Checkpoint, Engine, Erasure, Error, ErrorKind, Export, Hint, IndexAccess, IndexFile,
     Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
 };
-use varve_vfs::{DynFs, File, HintFile, Map, RealFs, open_hint, replace_hint};
+use varve_vfs::{DynFs, File, FileMaps, HintFile, Map, RealFs, open_hint, replace_hint};
 
 use crate::check::{CheckReport, check};
 use crate::checksums::file::ChecksumFile;
@@ -87,6 +87,7 @@ pub struct BtreeEngine {
     checksum_write_error: Mutex<Option<Error>>,
     /// See [`Engine::pinned_bytes`].
     pinned_bytes: AtomicU64,
+    index_maps: FileMaps,
 }
 
 #[derive(Debug)]
@@ -207,6 +208,7 @@ impl BtreeEngine {
             checksum_file_error,
             checksum_write_error: Mutex::default(),
             pinned_bytes: AtomicU64::new(0),
+            index_maps: FileMaps::default(),
             file,
             fs,
             path: path.to_path_buf(),

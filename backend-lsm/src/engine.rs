@@ -16,7 +16,7 @@ use varve_backend::{
     Batch, Checkpoint, Engine, Erasure, ErrorKind, Export, Hint, ImageExport, IndexAccess,
     IndexFile, Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
 };
-use varve_vfs::{DynFs, RealFs, open_hint, remove_hint, replace_hint};
+use varve_vfs::{DynFs, FileMaps, RealFs, open_hint, remove_hint, replace_hint};
 
 use crate::keeper::{Background, Keeper, Schedule};
 use crate::options::LsmOptions;
@@ -54,6 +54,7 @@ pub struct LsmEngine {
     keeper: Option<Arc<Mutex<Keeper>>>,
     /// Held during a checkpoint, because two with the same destination would share a staging directory.
     copying: Mutex<()>,
+    index_maps: FileMaps,
 }
 
 impl LsmEngine {
@@ -123,6 +124,7 @@ impl LsmEngine {
             background,
             store,
             keeper,
+            index_maps: FileMaps::default(),
             copying: Mutex::default(),
         })
     }

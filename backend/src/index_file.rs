@@ -20,6 +20,9 @@ pub trait IndexFile: Send + Sync + Debug {
     /// Fills `buf` from `offset`, or fails.
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
 
+    /// Announces that most lookups will read the file, so that a memory map is worth its cost.
+    fn expect_many_reads(&self) {}
+
     /// Writes all of `buf` at `offset`, and extends the file if necessary.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;
 

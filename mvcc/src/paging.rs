@@ -22,6 +22,9 @@ impl Core {
             writer.index.trim();
             self.publish(writer, 0);
         }
+        if writer.index.pager().take_flush_request() {
+            self.checkpoints.request();
+        }
     }
 
     /// Replaces the index by one from the backend's rows, and from `pending`, those of the open transaction.

@@ -31,6 +31,7 @@ pub mod owner;
 mod read_ahead;
 mod real;
 mod reserve;
+mod scattered;
 #[cfg(feature = "sim")]
 mod sim;
 mod stat;
@@ -47,6 +48,7 @@ pub use read_ahead::{ReadAhead, disable_read_ahead};
 pub use real::file_stat::FileStat;
 pub use real::{RealFs, is_out_of_descriptors};
 pub use reserve::grow_reserve;
+pub use scattered::{FileMaps, ScatteredFile};
 #[cfg(feature = "sim")]
 pub use sim::{CrashRule, Fault, Latency, OpCounts, SECTOR_BYTES, SimFs};
 pub use stat::{available_bytes, is_link_or_mount};

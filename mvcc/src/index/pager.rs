@@ -91,6 +91,8 @@ pub(crate) struct Pager {
     /// It belongs to the pins that have filled it, so that it ends with the last of them.
     cache: Mutex<Weak<NodeCache>>,
     is_broken: AtomicBool,
+    /// Set when evictions have written so much that the pages that they replaced are worth freeing.
+    wants_flush: AtomicBool,
     /// Set for a checkpoint that the application has requested.
     pub may_fill_disk: AtomicBool,
     /// Taken after the writer's lock.
@@ -132,15 +134,24 @@ impl Pager {
             epoch: AtomicUsize::new(0),
             cache: Mutex::default(),
             is_broken: AtomicBool::new(false),
+            wants_flush: AtomicBool::new(false),
             may_fill_disk: AtomicBool::new(false),
-            ledger: Mutex::new(Ledger::new()),
+            ledger: Mutex::new(Ledger::new(budget.is_some())),
         })
     }
 
     /// Uses an existing file. Call [`Ledger::resume`] before the first write.
     pub(crate) fn with_file(self: Arc<Self>, file: Box<dyn IndexFile>) -> Arc<Self> {
-        self.file.get_or_init(|| file);
+        self.adopt(file);
         self
+    }
+
+    fn adopt(&self, file: Box<dyn IndexFile>) -> &dyn IndexFile {
+        // Without a budget, each node is read once.
+        if self.budget.is_some() {
+            file.expect_many_reads();
+        }
+        &**self.file.get_or_init(|| file)
     }
 
     /// A pager for a temporary file beside this one's.
@@ -172,6 +183,11 @@ impl Pager {
 
     pub(crate) fn is_broken(&self) -> bool {
         self.is_broken.load(Relaxed)
+    }
+
+    /// Whether a flush has become worthwhile since the last call.
+    pub(crate) fn take_flush_request(&self) -> bool {
+        self.wants_flush.load(Relaxed) && self.wants_flush.swap(false, Relaxed)
     }
 
     /// Whether changed nodes must stay in memory.
@@ -265,8 +281,7 @@ impl Pager {
             return Ok(&**file);
         }
         let engine = engine.upgrade().ok_or(io::ErrorKind::Unsupported)?;
-        let file = engine.open_index(*access)?;
-        Ok(&**self.file.get_or_init(|| file))
+        Ok(self.adopt(engine.open_index(*access)?))
     }
 
     /// A resident index needs its file only for the next open, and so yields more to the engine.

@@ -6,12 +6,14 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use super::holds::{Hold, Holds, OPEN};
 use super::output::Output;
-use super::space::Space;
+use super::space::{Holes, Space};
 use super::{Loaded, Pager, Pin};
 use crate::index::page::{Extent, Page, UNIT};
 
 /// A smaller file is not worth shrinking.
 const MIN_SPARSE_BYTES: u64 = 1 << 20;
+/// Only a flush frees the pages that evictions replace. One is requested once they are this fraction of the used space.
+const SPILL_DIVISOR: u64 = 8;
 /// The most that is erased while the ledger is locked.
 const ERASE_BYTES: u64 = 256 << 10;
 
@@ -36,6 +38,10 @@ pub(crate) struct Ledger {
     roots: Vec<Arc<Page>>,
     /// The pages that evictions have written since then.
     spilled: Vec<Extent>,
+    /// Their bytes, since a flush was last requested.
+    spilled_bytes: u64,
+    /// What the newest flush wrote.
+    flushed_bytes: u64,
     retired: Vec<Retired>,
     /// The generation of each pin.
     pins: Vec<Weak<u64>>,
@@ -53,13 +59,19 @@ struct Retired {
 }
 
 impl Ledger {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(is_paged: bool) -> Self {
         Self {
-            space: Space::new(),
+            space: Space::new(if is_paged {
+                Holes::Eighth
+            } else {
+                Holes::Third
+            }),
             unread_space: None,
             generation: 0,
             roots: Vec::new(),
             spilled: Vec::new(),
+            spilled_bytes: 0,
+            flushed_bytes: 0,
             retired: Vec::new(),
             pins: Vec::new(),
             records: Vec::new(),
@@ -85,7 +97,8 @@ impl Ledger {
         };
         let ends = self.records.iter().map(|record| record.units().end * UNIT);
         pager.verified(pager.reaches(ends.fold(end_bytes, u64::max)).then_some(()))?;
-        self.space = pager.verified(Space::decode(&pager.read(extent)?, end_bytes))?;
+        let space = Space::new(self.space.holes).decode(&pager.read(extent)?, end_bytes);
+        self.space = pager.verified(space)?;
         for record in &self.records {
             self.space.occupy(record.units());
         }
@@ -173,8 +186,15 @@ impl Ledger {
         self.generation
     }
 
-    pub(in crate::index) fn add_spilled(&mut self, extents: Vec<Extent>) {
+    pub(in crate::index) fn add_spilled(&mut self, pager: &Pager, extents: Vec<Extent>) {
+        self.spilled_bytes += extents.iter().map(|e| u64::from(e.len)).sum::<u64>();
         self.spilled.extend(extents);
+        // These flushes at most double the bytes that are written.
+        let limit = (self.used_bytes() / SPILL_DIVISOR).max(self.flushed_bytes);
+        if self.spilled_bytes > limit.max(MIN_SPARSE_BYTES) {
+            self.spilled_bytes = 0;
+            pager.wants_flush.store(true, Relaxed);
+        }
     }
 
     /// The memory of the list of spilled pages, which the next flush empties.
@@ -195,9 +215,11 @@ impl Ledger {
         roots: Vec<Arc<Page>>,
         mut replaced: Vec<(Extent, u64)>,
         kept: &[Extent],
+        written_bytes: u64,
     ) {
         self.generation += 1;
         self.roots = roots;
+        (self.spilled_bytes, self.flushed_bytes) = (0, written_bytes);
         let death = self.generation;
         let spilled = std::mem::take(&mut self.spilled).into_iter();
         let lost = spilled.filter(|extent| kept.binary_search(extent).is_err());

@@ -17,8 +17,18 @@ const PAGE_UNITS: u64 = 4096 / UNIT;
 /// At most this much stays free at the end of a page, so that an extent spans one page less.
 const MAX_GAP_UNITS: u64 = PAGE_UNITS / 8;
 
+/// The part of the file that must be free before holes are reused, because scattered writes cost more than appending.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Holes {
+    /// For a resident index, whose file is small and shares the disk with a server's log.
+    Third = 3,
+    /// For a paged index, whose file should fit in the page cache.
+    Eighth = 8,
+}
+
 #[derive(Clone, Debug)]
 pub(super) struct Space {
+    pub holes: Holes,
     /// A bit is set if its unit is in use.
     words: Vec<u64>,
     /// The unit after the last one in use.
@@ -46,8 +56,9 @@ fn append_at(end: u64, count: u64) -> u64 {
 }
 
 impl Space {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(holes: Holes) -> Self {
         let mut space = Self {
+            holes,
             words: Vec::new(),
             end: 0,
             used: 0,
@@ -150,14 +161,13 @@ impl Space {
         }
     }
 
-    /// Drops the free space at the end, and restarts the search for holes. Scattered writes cost more than appending,
-    /// so holes are reused only once they are a third of the file.
+    /// Drops the free space at the end, and restarts the search for holes.
     pub(super) fn rewind(&mut self) {
         while self.words.pop_if(|word| *word == 0).is_some() {}
         let unused = self.words.last().map_or(0, |word| word.leading_zeros());
         self.end = self.words.len() as u64 * 64 - u64::from(unused);
         self.cursor = 0;
-        let has_holes = 3 * (self.end - self.used) >= self.end;
+        let has_holes = self.holes as u64 * (self.end - self.used) >= self.end;
         self.too_long = if has_holes { u64::MAX } else { 0 };
     }
 
@@ -173,9 +183,9 @@ impl Space {
         out
     }
 
-    /// `None` unless the runs end at byte `end_bytes`.
-    pub(super) fn decode(bytes: &[u8], end_bytes: u64) -> Option<Self> {
-        let (mut space, mut input) = (Self::new(), Input(bytes));
+    /// Fills a new space. `None` unless the runs end at byte `end_bytes`.
+    pub(super) fn decode(self, bytes: &[u8], end_bytes: u64) -> Option<Self> {
+        let (mut space, mut input) = (self, Input(bytes));
         let (mut at, mut is_used) = (0, true);
         while !input.is_empty() {
             let next = input.number()?.checked_add(at);

@@ -95,7 +95,7 @@ impl<V: Value> Tree<V> {
             let mut writer = PageWriter::new(ledger, &self.pin.pager, i64::MAX)?;
             let root = eviction.sweep(&self.root, position, Some(&mut writer))?;
             let extents = { writer }.output.finish()?;
-            ledger.add_spilled(extents);
+            ledger.add_spilled(&self.pin.pager, extents);
             io::Result::Ok(root)
         };
         // Nodes that cannot be written stay in memory, but the unchanged ones can still go.

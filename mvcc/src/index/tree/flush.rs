@@ -121,8 +121,9 @@ pub(in crate::index) fn flush<V: Value>(
     for (node, page) in written {
         *node.origin().0.lock() = Some(page);
     }
-    ledger.advance(roots, replaced, &kept);
-    Ok(extents.iter().map(|extent| u64::from(extent.len)).sum())
+    let bytes = extents.iter().map(|extent| u64::from(extent.len)).sum();
+    ledger.advance(roots, replaced, &kept, bytes);
+    Ok(bytes)
 }
 
 impl<'t, V: Value> Flush<'_, 't, V> {

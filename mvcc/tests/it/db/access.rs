@@ -200,7 +200,7 @@ fn files_are_mapped_only_if_that_is_enabled() {
     for (engine, is_mapped) in ENGINES.into_iter().flat_map(|e| [(e, true), (e, false)]) {
         let dir = tempfile::tempdir().unwrap();
         let name = dir.path().file_name().unwrap().to_str().unwrap();
-        for read_only in [false, false, true] {
+        for (session, read_only) in [false, false, true].into_iter().enumerate() {
             let options = Db::options().engine(engine).memory_map(is_mapped);
             let db = options.read_only(read_only).open(dir.path()).unwrap();
             if !read_only {
@@ -213,6 +213,9 @@ fn files_are_mapped_only_if_that_is_enabled() {
             assert_eq!(db.range(..).unwrap().map(Result::unwrap).count(), 2000);
             let maps = std::fs::read_to_string("/proc/self/maps").unwrap();
             assert_eq!(maps.contains(name), is_mapped, "{engine}");
+            let is_index = |line: &str| line.contains(name) && line.ends_with("index");
+            let maps_index = is_mapped && session == 1;
+            assert!(session == 0 || maps.lines().any(is_index) == maps_index);
         }
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fastrand::Rng;
 use varve_mvcc::{Db, Durability, EngineKind, IndexStatus, Result, WriteBatch};
-use varve_vfs::{CrashRule, Fs as _, OpenOptions};
+use varve_vfs::{CrashRule, Fs as _, OpenOptions, RealFs};
 
 use super::any_index::{EXTENT, TOKEN, try_index};
 use super::support::{ENGINES, Fixture, PATH};
@@ -188,6 +188,51 @@ fn the_file_follows_the_live_keys() {
     db.put("last", "").unwrap();
     drop(db);
     assert!(index_len(&fixture) < lens[0] / 4, "{lens:?}");
+}
+
+#[test]
+fn evictions_lead_to_a_checkpoint_before_they_double_the_file() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let long = |n: u32| [&key(n)[..], &[b'.'; 300]].concat();
+    let open = || fixture.options().index_memory(4 << 20).open(PATH).unwrap();
+    let write = |db: &Db, numbers: &mut dyn Iterator<Item = u32>| {
+        let mut batch = WriteBatch::new();
+        numbers.for_each(|n| batch.put(long(n), "").unwrap());
+        db.write(batch).unwrap();
+    };
+    let mut sorted: Vec<u32> = (0..60_000).collect();
+    sorted.sort_by_key(|n| key(*n));
+    write(&open(), &mut sorted.into_iter());
+    let (fresh, db) = (index_len(&fixture), open());
+    // A compaction rewrites every leaf, although these rows are too few to make a checkpoint due.
+    write(&db, &mut (0..60_000).step_by(30));
+    db.compact(db.revision()).unwrap();
+    db.close().unwrap();
+    let len = index_len(&fixture);
+    assert!(len < fresh * 5 / 3, "{len} after {fresh}");
+}
+
+#[test]
+fn an_old_snapshot_outlives_the_replacement_of_a_mapped_file() {
+    for engine in ENGINES {
+        let dir = tempfile::tempdir().unwrap();
+        let options = Db::options().engine(engine).index_memory(32 << 10);
+        put_all(&options.clone().open(dir.path()).unwrap(), 0..KEYS, "old");
+        let db = options.open(dir.path()).unwrap();
+        let snapshot = db.snapshot().unwrap();
+        assert_has(snapshot.range(..), KEYS, "old");
+        let is_btree = engine == EngineKind::Btree;
+        let path = dir.path().join(if is_btree { "db.index" } else { "index" });
+        let file = RealFs.open(&path, OpenOptions::read_write()).unwrap();
+        // The new file is shorter, so the snapshot's references are beyond its end.
+        db.delete_range(&[8][..]..).unwrap();
+        db.compact(db.revision()).unwrap();
+        let zeros = vec![0; file.len().unwrap().try_into().unwrap()];
+        file.write_all_at(&zeros, 0).unwrap();
+        db.put(key(0), "new").unwrap();
+        assert_has(snapshot.range(..), KEYS, "old");
+        assert_eq!(db.get(key(0)).unwrap().unwrap(), "new");
+    }
 }
 
 #[test]

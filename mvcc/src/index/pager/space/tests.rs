@@ -2,7 +2,7 @@ use super::*;
 
 #[test]
 fn allocations_never_overlap_and_the_file_stays_level() {
-    let (mut space, mut rng) = (Space::new(), fastrand::Rng::with_seed(1));
+    let (mut space, mut rng) = (Space::new(Holes::Third), fastrand::Rng::with_seed(1));
     let mut held: Vec<Range<u64>> = Vec::new();
     for _ in 0..200 {
         while held.len() < 200 {
@@ -20,7 +20,9 @@ fn allocations_never_overlap_and_the_file_stays_level() {
         space.rewind();
         let used: u64 = held.iter().map(|units| units.end - units.start).sum();
         assert_eq!(space.used, HEADER_UNITS + used);
-        let mut decoded = Space::decode(&space.encode(), space.end_bytes()).unwrap();
+        let mut decoded = Space::new(Holes::Third)
+            .decode(&space.encode(), space.end_bytes())
+            .unwrap();
         decoded.rewind();
         assert_eq!(decoded.words, space.words);
     }
@@ -47,7 +49,7 @@ fn a_small_gap_keeps_an_extent_from_spanning_another_page() {
 
 #[test]
 fn a_group_skips_small_holes_and_fills_a_large_one() {
-    let mut space = Space::new();
+    let mut space = Space::new(Holes::Third);
     space.occupy(128..384);
     for hole in [130..140, 150..214, 220..280] {
         space.release(hole);
