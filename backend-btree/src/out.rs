@@ -157,5 +157,19 @@ pub(crate) fn grown_len(need: u64, step: u64) -> u64 {
         let doubled = need.next_power_of_two();
         return doubled.min(need.saturating_add(step));
     }
-    need.saturating_add((need / 32).max(DOUBLE_BELOW).min(step))
+    // etcd and the tools tell a database from a snapshot by whether its length is a multiple of a sector.
+    let part = (need / 32).next_multiple_of(4096);
+    need.saturating_add(part.max(DOUBLE_BELOW).min(step))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::grown_len;
+
+    #[test]
+    fn a_file_grows_by_whole_pages() {
+        for pages in (1..200_000).step_by(997) {
+            assert_eq!(grown_len(pages * 4096, 16 << 20) % 4096, 0, "{pages}");
+        }
+    }
 }

@@ -6,6 +6,9 @@ use varve_vfs::File;
 
 /// A database's length is a multiple of this.
 const SECTOR_BYTES: u64 = 512;
+/// Up to 0.4, a larger database grew by a thirty-second of its pages, which is only a multiple of 128 bytes.
+const UNALIGNED_FROM_BYTES: u64 = 32 << 20;
+const UNALIGNED_UNIT_BYTES: u64 = 128;
 const DIGEST_BYTES: u64 = 32;
 const BLOCK_BYTES: usize = 1 << 20;
 
@@ -78,7 +81,12 @@ impl Digest {
     }
 
     fn missing(file_bytes: u64) -> Self {
-        if file_bytes.is_multiple_of(SECTOR_BYTES) {
+        let unit = if file_bytes > UNALIGNED_FROM_BYTES {
+            UNALIGNED_UNIT_BYTES
+        } else {
+            SECTOR_BYTES
+        };
+        if file_bytes.is_multiple_of(unit) {
             Self::Absent
         } else {
             Self::Incomplete { file_bytes }
@@ -91,6 +99,23 @@ impl Digest {
             Self::Good => Some(true),
             Self::Mismatch { .. } => Some(false),
             Self::Absent | Self::Incomplete { .. } => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_database_of_an_earlier_release_is_not_taken_for_a_truncated_one() {
+        let need = 10_001 * 4096;
+        assert_eq!(Digest::missing(need + need / 32), Digest::Absent);
+        for file_bytes in [need + 31, 4096 + 128] {
+            assert_eq!(
+                Digest::missing(file_bytes),
+                Digest::Incomplete { file_bytes }
+            );
         }
     }
 }
