@@ -54,8 +54,9 @@ impl Retention {
         let Some(period_ms) = self.period_ms else {
             return by_count;
         };
-        // This lets a manual compaction end the effect of a clock that was far ahead.
-        self.samples.retain(|it| it.revision > compacted);
+        // The compacted revision's sample still reveals a clock that is behind. A later manual compaction ends the effect
+        // of one that was far ahead.
+        self.samples.retain(|it| it.revision >= compacted);
         if revision > compacted {
             self.record(now_ms, revision, period_ms / SAMPLES);
         }
@@ -67,14 +68,13 @@ impl Retention {
         Some(by_count.map_or(by_age, |by_count| by_count.min(by_age)))
     }
 
-    fn record(&mut self, now_ms: u64, revision: i64, spacing_ms: u64) {
+    fn record(&mut self, time_ms: u64, revision: i64, spacing_ms: u64) {
         let mut newest = self.samples.iter().rev();
         let (last, previous) = (newest.next(), newest.next());
-        if last.is_some_and(|last| last.revision >= revision) {
+        // A clock that is behind, as after a boot, must not make new history look old.
+        if last.is_some_and(|last| last.revision >= revision || last.time_ms > time_ms) {
             return;
         }
-        // A clock that is behind, as after a boot, must not make new history look old.
-        let time_ms = last.map_or(now_ms, |last| last.time_ms.max(now_ms));
         if previous.is_some_and(|previous| time_ms - previous.time_ms <= spacing_ms) {
             self.samples.pop_back();
         }

@@ -151,3 +151,35 @@ fn small_obsolete_rows_do_not_pile_up_beside_large_values() {
         2001
     );
 }
+
+#[test]
+fn a_boot_with_the_clock_behind_compacts_no_new_history() {
+    const HOUR_MS: u64 = 3_600_000;
+    for idle_ms in [0, 2 * HOUR_MS] {
+        let fixture = Fixture::new(EngineKind::Btree);
+        let boot = || {
+            let clock = Arc::new(ManualClock::new());
+            let options = fixture.options().retain_for(Duration::from_millis(HOUR_MS));
+            (options.clock(clock.clone()).open(PATH).unwrap(), clock)
+        };
+        let pass = |(db, clock): &(Db, Arc<ManualClock>), ms| {
+            clock.advance_ms(ms);
+            db.run_maintenance().unwrap();
+        };
+        let session = boot();
+        pass(&session, 1000 * HOUR_MS);
+        session.0.put("key", "old").unwrap();
+        pass(&session, 0);
+        pass(&session, idle_ms);
+        drop(session);
+
+        let session = boot();
+        let revision = session.0.put("key", "new").unwrap();
+        session.0.put("key", "newer").unwrap();
+        pass(&session, 0);
+        pass(&session, 1005 * HOUR_MS);
+        assert!(session.0.snapshot_at(revision).is_ok(), "{idle_ms}");
+        pass(&session, HOUR_MS);
+        assert!(session.0.snapshot_at(revision).is_err(), "{idle_ms}");
+    }
+}

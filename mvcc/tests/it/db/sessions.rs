@@ -88,7 +88,7 @@ fn run_at(engine: &Arc<MemoryEngine>, minutes: u64) -> (Db, i64) {
 fn a_wrong_clock_does_not_make_new_history_look_old() {
     let engine = Arc::default();
     let oldest = [5000, 0, 5999, 6000].map(|minutes| run_at(&engine, minutes).1);
-    assert_eq!(oldest, [1, 1, 1, 3]);
+    assert_eq!(oldest, [1, 1, 1, 2]);
 
     drop(run_at(&engine, 1 << 20));
     let (db, _) = run_at(&engine, 7000);
