@@ -11,6 +11,7 @@ use super::bounds::Interval;
 use super::iter::Iter;
 use super::pending::{Pending, PendingIter};
 use super::shared::PinnedView;
+use super::write_set::detach;
 use crate::error::Result;
 
 /// A double-ended iterator that can peek at both ends.
@@ -195,8 +196,8 @@ impl<'a> TransactionIter<'a> {
             Ordering::Greater => {}
         }
         let (key, write) = written.take()?;
-        Some(match write.value() {
-            Some(value) => Step::Pair(Ok((key, value.clone()))),
+        Some(match write.into_value() {
+            Some(value) => Step::Pair(Ok((detach(key), value))),
             None => Step::Deleted(key),
         })
     }

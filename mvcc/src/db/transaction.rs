@@ -134,7 +134,7 @@ impl<'db> Transaction<'db> {
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
         let key = key.as_ref();
         if let Some(write) = self.written(key) {
-            return Ok(write.value().cloned());
+            return Ok(write.into_value());
         }
         self.base()?.get(key)
     }
@@ -162,9 +162,9 @@ impl<'db> Transaction<'db> {
         };
         let (create_revision, version) =
             committed.map_or((0, 0), |old| (old.create_revision, old.version));
-        Ok(write.value().map(|value| Pair {
+        Ok(write.into_value().map(|value| Pair {
             key: Bytes::copy_from_slice(key),
-            value: value.clone(),
+            value,
             create_revision,
             mod_revision: 0,
             version: version + 1,

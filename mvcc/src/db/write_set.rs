@@ -12,6 +12,7 @@ use super::gaps::Gaps;
 use super::ttl::Expiry;
 use crate::error::Result;
 use crate::record;
+pub(super) use arena::detach;
 use arena::{Arena, copy};
 
 mod arena;
@@ -27,6 +28,14 @@ impl Write {
     pub(super) fn value(&self) -> Option<&Bytes> {
         match self {
             Self::Put { value, .. } => Some(value),
+            Self::Delete => None,
+        }
+    }
+
+    /// The value for a caller, who may keep it.
+    pub(super) fn into_value(self) -> Option<Bytes> {
+        match self {
+            Self::Put { value, .. } => Some(detach(value)),
             Self::Delete => None,
         }
     }

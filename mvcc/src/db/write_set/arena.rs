@@ -59,3 +59,11 @@ pub(super) fn copy(buffer: &mut BytesMut, bytes: &[u8]) -> Bytes {
     buffer.extend_from_slice(bytes);
     buffer.split().freeze()
 }
+
+/// Copies a small key or value, which would otherwise keep all the replaced writes in its buffer.
+pub(in crate::db) fn detach(bytes: Bytes) -> Bytes {
+    if bytes.len() < MAX_BUFFER_BYTES / 4 {
+        return Bytes::copy_from_slice(&bytes);
+    }
+    bytes
+}

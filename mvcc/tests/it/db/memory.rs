@@ -88,3 +88,20 @@ fn replaced_values_take_neither_memory_nor_disk_space() {
     assert_eq!(db.get("list/0").unwrap().unwrap(), list);
     assert_eq!(db.keyspace("a").get("list/0").unwrap().unwrap(), list);
 }
+
+#[test]
+fn what_a_transaction_has_read_keeps_no_replaced_values() {
+    let db = Db::in_memory().unwrap();
+    let (mut tx, mut kept) = (db.begin().unwrap(), Vec::new());
+    let cost = cost_of(|| {
+        append_to_lists(|key, value| {
+            tx.put(&key, value).unwrap();
+            if value.is_empty() {
+                tx.put(&key, "small").unwrap();
+                let pair = tx.range(&key[..]..).unwrap().next().unwrap().unwrap();
+                kept.push((tx.get(&key).unwrap(), tx.get_pair(&key).unwrap(), pair));
+            }
+        });
+    });
+    assert!(cost.peak_bytes < 5 << 20, "{cost:?}");
+}
