@@ -420,8 +420,16 @@ impl Engine for LsmEngine {
     fn erase(&self, max_wait: Duration, refresh: Refresh<'_>) -> Result<Erasure> {
         let store = &*self.store;
         self.rewrite_in_groups(true, refresh)?;
-        let hint = store.dir.join(HINT);
-        remove_hint(&*store.fs, &hint).map_err(|e| varve_backend::Error::io("remove", hint, e))?;
+        // An index that is in use is erased by its user.
+        let index = (!self.index_maps.has_been_opened()).then_some(INDEX);
+        for path in index
+            .into_iter()
+            .chain([HINT])
+            .map(|name| store.dir.join(name))
+        {
+            remove_hint(&*store.fs, &path)
+                .map_err(|e| varve_backend::Error::io("remove", path, e))?;
+        }
         // A removed file stays on the disk while a snapshot has it open.
         let mut waited = Duration::ZERO;
         loop {

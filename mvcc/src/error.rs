@@ -209,7 +209,8 @@ impl fmt::Display for Error {
          write through it, or commit or drop it first",
             ),
             Self::ErasureBlocked => f.write_str(
-                "failed to erase all deleted data: a snapshot, an iterator, a transaction or a backup still reads it",
+                "failed to erase all deleted data: a snapshot, an iterator, a transaction, a backup or another process \
+                 still reads it",
             ),
             Self::ReadOnly => f.write_str("the database is read-only"),
             Self::ZeroTtl => f.write_str("failed to set the TTL: it must be greater than zero"),

@@ -40,6 +40,11 @@ impl FileMaps {
         self.0.write().unwrap_or_else(PoisonError::into_inner)
     }
 
+    /// Whether the file has ever had a handle.
+    pub fn has_been_opened(&self) -> bool {
+        self.lock().handles > 0
+    }
+
     /// Makes the open handles read with system calls from now on. Call it before the file is emptied for a new user.
     pub fn unmap(&self) {
         self.lock().maps.clear();

@@ -41,8 +41,16 @@ impl BtreeEngine {
             page = self.erase_step(&mut writer, page)?.unwrap_or(end);
             MutexGuard::unlock_fair(writer);
         }
-        let hint = Sidecar::Hint.of(&self.path);
-        varve_vfs::remove_hint(&*self.fs, &hint).map_err(|e| Error::io("remove", hint, e))
+        // An index that is in use is erased by its user.
+        let index = (!self.index_maps.has_been_opened()).then_some(Sidecar::Index);
+        for path in index
+            .into_iter()
+            .chain([Sidecar::Hint])
+            .map(|it| it.of(&self.path))
+        {
+            varve_vfs::remove_hint(&*self.fs, &path).map_err(|e| Error::io("remove", path, e))?;
+        }
+        Ok(())
     }
 
     fn file_pages(&self) -> u64 {

@@ -1,5 +1,7 @@
 //! The methods of `Db` that concern its files: verification, backups and disk space.
 
+use std::time::{Duration, Instant};
+
 use varve_backend::{Erasure, ErrorKind, ScrubPosition};
 
 use super::handle::Db;
@@ -7,6 +9,10 @@ use super::shared::Shared;
 use crate::checkpoint::erase::erase_index;
 use crate::error::{Error, Result};
 use crate::hash::hash_snapshot;
+
+/// How long [`Db::erase`] waits for readers at least.
+const READER_WAIT: Duration = Duration::from_secs(2);
+const READER_POLL: Duration = Duration::from_millis(50);
 
 /// Closing waits for one step of a verification at most.
 const SCRUB_BYTES: u64 = 4 << 20;
@@ -114,12 +120,17 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn erase(&self) -> Result<()> {
-        match self.reclaim_and_erase()?.1? {
-            Erasure::Complete => Ok(()),
-            Erasure::Pinned => Err(Error::ErasureBlocked),
-            _ => {
-                let what = "erasing deleted data";
-                Err(Error::Backend(ErrorKind::Unsupported { what }.into()))
+        let start = Instant::now();
+        loop {
+            match self.reclaim_and_erase()?.1? {
+                Erasure::Complete => return Ok(()),
+                // In a small B+tree, a pass waits only briefly.
+                Erasure::Pinned if start.elapsed() < READER_WAIT => std::thread::sleep(READER_POLL),
+                Erasure::Pinned => return Err(Error::ErasureBlocked),
+                _ => {
+                    let what = "erasing deleted data";
+                    return Err(Error::Backend(ErrorKind::Unsupported { what }.into()));
+                }
             }
         }
     }

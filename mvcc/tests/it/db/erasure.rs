@@ -136,6 +136,38 @@ fn unused_indexes_and_hints_are_erased() {
 }
 
 #[test]
+fn an_index_that_the_engine_does_not_open_is_erased() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    load(&db, 3000, 1);
+    drop(db);
+    let (fs, path) = (fixture.disk.shared(), Path::new(PATH).join("db"));
+    let engine = BtreeEngine::open_with_checksums(fs, path, BtreeOptions::default()).unwrap();
+    let db = Db::options().open_engine(Arc::new(engine)).unwrap();
+    delete_marked(&db, 3000, 1);
+    erase(&db).unwrap();
+    assert_erased(&fixture);
+}
+
+#[test]
+fn a_small_database_waits_for_its_readers_too() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("key", MARK).unwrap();
+    db.flush().unwrap();
+    let snapshot = db.snapshot().unwrap();
+    db.delete("key").unwrap();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            std::thread::sleep(Duration::from_millis(200));
+            drop(snapshot);
+        });
+        erase(&db).unwrap();
+    });
+    assert_erased(&fixture);
+}
+
+#[test]
 fn erasing_loses_no_concurrent_write() {
     for engine in ENGINES {
         let fixture = Fixture::new(engine).paging(true);
