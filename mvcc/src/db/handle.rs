@@ -20,10 +20,6 @@ use super::write_set::WriteSet;
 use crate::checkpoint::keeper::keep_on_opening;
 use crate::error::Result;
 
-/// A concurrent reader can find a record half copied, or the log of a writer that has restarted since. Both look corrupt.
-#[cfg(any(feature = "btree", feature = "lsm"))]
-const CONCURRENT_RETRIES: usize = 8;
-
 /// An embedded key-value database with transactions, history, watches and TTLs.
 ///
 /// Keys and values are byte strings, and keys must not be empty. Each commit that changes a key creates a
@@ -114,24 +110,18 @@ impl DbOptions {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn open(mut self, path: impl AsRef<Path>) -> Result<Db> {
         self.fs = self.access.apply(self.fs)?;
-        let is_concurrent = self.is_read_only && self.has_concurrent_readers;
-        for _ in 0..CONCURRENT_RETRIES * usize::from(is_concurrent) {
-            match self.clone().open_once(path.as_ref()) {
-                Err(error) if error.is_corruption() => {}
-                opened => return opened,
-            }
+        if self.is_read_only && self.has_concurrent_readers {
+            // The writer may renew a TTL that this revision has, so time must stand still with it.
+            let stopped = crate::ManualClock::new();
+            stopped.advance_ms(self.clock.now_ms());
+            self.clock = Arc::new(stopped);
         }
-        self.open_once(path.as_ref())
-    }
-
-    #[cfg(any(feature = "btree", feature = "lsm"))]
-    fn open_once(mut self, path: &Path) -> Result<Db> {
         // A read-only database still writes its backups.
         let mut for_engine = self.clone();
         if self.is_read_only {
             for_engine.fs = super::access::for_reader(&self.fs);
         }
-        let opened = super::open::engine(&for_engine, path)?;
+        let opened = super::open::engine(&for_engine, path.as_ref())?;
         (self.engine, self.btree) = (Some(opened.kind), opened.btree);
         self.start(opened.engine, opened.log, opened.reserve)
     }

@@ -198,7 +198,7 @@ impl DbOptions {
     ///
     /// Such a reader shows one revision for as long as it is open. That has every commit that was durable before, and none
     /// that a power cut could undo. Reopen it to see later ones; it cannot watch. The writer can stop, crash and restart
-    /// meanwhile.
+    /// meanwhile. The reader's clock stops when it opens, so no key expires in it.
     ///
     /// A reader never blocks a commit, but the writer [cannot reuse](crate::Db::bytes_pinned_by_readers) or
     /// [erase](crate::Db::erase) the space of its revision until it closes or its process ends.

@@ -17,16 +17,40 @@ use varve_backend_btree::{Sidecar, pins};
 use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 use varve_wal::SegmentName;
 
-use super::log::wal::dir_of;
+use super::log::Log as _;
+use super::log::wal::{WalLog, dir_of};
 use crate::index::SLOT_BYTES;
 
-/// Listing the log is repeated if a segment is deleted before it is opened.
-const MAX_LISTINGS: usize = 100;
+/// A capture is repeated if the writer restarts meanwhile, and a listing of the log if a segment disappears.
+const MAX_ATTEMPTS: usize = 100;
+/// A record that is half copied looks corrupt. After this many attempts, the log is corrupt.
+const MAX_UNREADABLE_LOGS: usize = 8;
 const SCAN_BYTES: usize = 64 << 10;
 
-/// Pins the newest durable state of the database whose file `tree` is at `path`. It lasts as long as the returned file
+/// Pins the newest durable state of the database at `path`, whose file `open` opens. It lasts as long as the returned file
 /// system and its files.
-pub(super) fn capture(fs: &DynFs, path: &Path, tree: Box<dyn File>) -> Result<DynFs> {
+pub(super) fn capture(
+    fs: &DynFs,
+    path: &Path,
+    open: impl Fn() -> crate::Result<Box<dyn File>>,
+) -> crate::Result<DynFs> {
+    let mut unreadable = 0;
+    for _ in 0..MAX_ATTEMPTS {
+        let files = capture_once(fs, path, open()?)?;
+        let [captured, live] = [&files, fs].map(|fs| WalLog::for_reading(fs.clone(), path));
+        // Otherwise, the tree may be of a later session than the log.
+        if captured.header().is_none_or(|it| Some(it) == live.header()) {
+            if unreadable == MAX_UNREADABLE_LOGS || captured.read().is_ok() {
+                return Ok(files);
+            }
+            unreadable += 1;
+        }
+    }
+    let cause = io::Error::other("its writer keeps restarting");
+    Err(Error::io("pin a commit of", path, cause).into())
+}
+
+fn capture_once(fs: &DynFs, path: &Path, tree: Box<dyn File>) -> Result<DynFs> {
     let log_dir = dir_of(path);
     let log = capture_log(&**fs, &log_dir).map_err(|e| Error::io("read", &log_dir, e))?;
     let (checksums, index) = (Sidecar::Checksums.of(path), Sidecar::Index.of(path));
@@ -74,7 +98,7 @@ type CapturedLog = Vec<(String, Option<Captured>)>;
 
 fn capture_log(fs: &dyn Fs, dir: &Path) -> io::Result<Option<CapturedLog>> {
     use io::ErrorKind::{NotADirectory, NotFound};
-    for _ in 0..MAX_LISTINGS {
+    for _ in 0..MAX_ATTEMPTS {
         let names = match fs.read_dir(dir) {
             Err(error) if matches!(error.kind(), NotFound | NotADirectory) => return Ok(None),
             names => names?,

@@ -17,11 +17,15 @@ const LOCK_POLL: Duration = Duration::from_millis(10);
 
 /// The files for a concurrent reader of the B+tree at `path`. They also keep an older release from starting as the writer.
 pub(super) fn pin(fs: &DynFs, path: &Path) -> Result<DynFs> {
+    capture(fs, path, || open_locked(fs, path))
+}
+
+fn open_locked(fs: &DynFs, path: &Path) -> Result<Box<dyn File>> {
     let failed = |op| move |error| Error::from(varve_backend::Error::io(op, path, error));
     let file = open(fs, path)?;
     for _ in 0..LOCK_POLLS {
         match pins::try_lock_as_reader(&*file) {
-            Ok(()) => return Ok(capture(fs, path, file)?),
+            Ok(()) => return Ok(file),
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
             Err(error) => return Err(failed("lock")(error)),
         }
@@ -66,8 +70,9 @@ impl Db {
     #[doc(hidden)]
     pub fn pin_if_running(fs: &DynFs, path: &Path) -> Result<Option<DynFs>> {
         // The caller's own reads report a file that cannot be opened.
-        let is_running = |file: &dyn File| pins::has_writer(file).unwrap_or(false);
-        let file = open(fs, path).ok().filter(|file| is_running(&**file));
-        Ok(file.map(|file| capture(fs, path, file)).transpose()?)
+        let is_running = open(fs, path).is_ok_and(|file| pins::has_writer(&*file).unwrap_or(false));
+        is_running
+            .then(|| capture(fs, path, || open(fs, path)))
+            .transpose()
     }
 }

@@ -110,10 +110,19 @@ pub(in crate::db) fn dir_of(file: &Path) -> PathBuf {
 impl WalLog {
     pub(in crate::db) fn new(fs: DynFs, engine: &Arc<BtreeEngine>, is_enabled: bool) -> Self {
         Self {
-            fs,
-            dir: dir_of(engine.path()),
             engine: Arc::downgrade(engine),
             is_enabled,
+            ..Self::for_reading(fs, engine.path())
+        }
+    }
+
+    /// The log of the database file `file`, without an engine.
+    pub(in crate::db) fn for_reading(fs: DynFs, file: &Path) -> Self {
+        Self {
+            fs,
+            dir: dir_of(file),
+            engine: Weak::new(),
+            is_enabled: false,
             is_open: AtomicBool::new(false),
             lineage: OnceLock::new(),
             queue: Mutex::default(),
@@ -191,6 +200,15 @@ impl WalLog {
     fn segments(&self) -> io::Result<Vec<SegmentName>> {
         let names = self.fs.read_dir(&self.dir)?;
         Ok(names.iter().filter_map(|n| SegmentName::parse(n)).collect())
+    }
+
+    /// The metadata record, which has the log's random ID. `None` if no segment has a readable one.
+    pub(in crate::db) fn header(&self) -> Option<bytes::Bytes> {
+        self.segments().ok()?.iter().rev().find_map(|name| {
+            let segment = SegmentSalvage::open(&self.fs, &name.path_in(&self.dir)).ok()?;
+            let mut records = segment.flatten();
+            Some(records.find(|it| it.kind == RecordKind::Metadata)?.data)
+        })
     }
 
     /// Deletes a log whose directory cannot be renamed, such as one in a container image. The newest segment goes

@@ -6,9 +6,10 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use parking_lot::{Mutex, ReentrantMutex};
-use varve_mvcc::{Db, DbOptions, Durability, EngineKind, Error};
+use varve_mvcc::{Db, DbOptions, Durability, EngineKind, Error, ManualClock};
 use varve_vfs::{
     CrashRule, DynFs, File, FileHooks, Fs, FsHooks, Hooked, Latency, LockKind, OpenOptions,
     RangeLock, SimFs,
@@ -95,24 +96,25 @@ impl FileHooks for Bug {
     }
 }
 
-/// Calls a function before each open and sync.
+/// Calls a function after each open, and before each sync.
 #[derive(Clone)]
-struct Before(Arc<dyn Fn() + Send + Sync>);
+struct Steps(Arc<dyn Fn() + Send + Sync>);
 
-impl std::fmt::Debug for Before {
+impl std::fmt::Debug for Steps {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Before")
+        f.write_str("Steps")
     }
 }
 
-impl FsHooks for Before {
+impl FsHooks for Steps {
     fn open(&self, fs: &dyn Fs, path: &Path, options: OpenOptions) -> io::Result<Box<dyn File>> {
+        let file = fs.open(path, options);
         self.0();
-        Ok(Box::new(Hooked::new(fs.open(path, options)?, self.clone())))
+        Ok(Box::new(Hooked::new(file?, self.clone())))
     }
 }
 
-impl FileHooks for Before {
+impl FileHooks for Steps {
     fn sync_data(&self, file: &dyn File) -> io::Result<()> {
         self.0();
         file.sync_data()
@@ -182,12 +184,12 @@ fn outlive(disk: &SimFs, bug: Option<Bug>, kind: Writer, nth: usize) -> Result<u
         bank.transfer(writer);
     });
     let (steps, same) = (AtomicUsize::new(0), Arc::clone(&churn));
-    let before = Before(Arc::new(move || {
+    let hook = Steps(Arc::new(move || {
         if steps.fetch_add(1, Ordering::Relaxed) == nth {
             same();
         }
     }));
-    let reader = open_reader(Arc::new(Hooked::new(disk.shared(), before)));
+    let reader = open_reader(Arc::new(Hooked::new(disk.shared(), hook)));
     let reader = reader.map_err(|error| error.to_string())?;
     let at_open = reader.index_memory_bytes().unwrap();
     churn();
@@ -317,6 +319,43 @@ fn overlapping_readers_do_not_make_the_files_grow_forever() {
     let (early, late) = sizes.split_at(20);
     let limit = early.iter().max().unwrap() * 3 / 2;
     assert!(late.iter().all(|size| *size < limit), "{sizes:?}");
+}
+
+#[test]
+fn a_tool_never_pairs_a_log_with_the_tree_of_a_later_session() {
+    for nth in 0..STEPS {
+        let disk = SimFs::new();
+        let (writer, _) = start(&disk, disk.shared());
+        let (writer, steps, same) = (Mutex::new(Some(writer)), AtomicUsize::new(0), disk.clone());
+        let hook = Steps(Arc::new(move || {
+            if steps.fetch_add(1, Ordering::Relaxed) == nth {
+                writer.lock().take();
+                let next = open_writer(&same);
+                Bank::of(&next).transfer(&next);
+                next.flush().unwrap();
+                *writer.lock() = Some(next);
+            }
+        }));
+        let fs: DynFs = Arc::new(Hooked::new(disk.shared(), hook));
+        let files = Db::pin_if_running(&fs, TREE.as_ref()).unwrap().unwrap();
+        let reader = Db::options().file_system(files).read_only(true).open(TREE);
+        audit(&reader.unwrap()).unwrap();
+    }
+}
+
+#[test]
+fn no_key_expires_in_a_reader() {
+    let (disk, clock) = (SimFs::new(), Arc::new(ManualClock::new()));
+    let options = options(disk.shared()).clock(clock.clone());
+    let (writer, ttl) = (options.clone().open(PATH).unwrap(), Duration::from_secs(10));
+    writer.put_with_ttl("owner", "a", ttl).unwrap();
+    let reader = options.clone().read_only(true).open(PATH).unwrap();
+    drop(writer);
+    clock.advance_ms(20_000);
+    assert_eq!(reader.ttl("owner").unwrap(), Some(ttl));
+    assert_eq!(reader.get("owner").unwrap(), Some("a".into()));
+    let later = options.read_only(true).open(PATH).unwrap();
+    assert_eq!(later.get("owner").unwrap(), None);
 }
 
 #[test]
