@@ -232,8 +232,10 @@ fn stop_all(group: &mut Group) {
 fn the_members_that_only_a_source_knows_are_not_overlooked() {
     let mut group = cluster(3, true, &[]);
     let backup = save(&group);
-    wait_archived(&group, 0);
     wipe(&mut group, 0);
+    // An election's entry must not reach the archive between a plan and its apply.
+    group.ctl_at_last(&[1], &["put", "elected", "x"]);
+    wait_archived(&group, 1);
     // Like the first member of a cluster that has grown.
     let alone = format!("--initial-cluster={}", group.initial_cluster(&[0]));
     let from_backup = [&alone, "--use", text(&backup)];
