@@ -25,6 +25,7 @@ mod freelist;
 mod generations;
 mod live;
 mod located;
+mod metas;
 mod open;
 mod options;
 mod out;

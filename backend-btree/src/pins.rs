@@ -6,7 +6,7 @@
 //! # Invariants
 //! 1. A reader's commit was still the newest one after the reader had locked it. Every query that can release its pages
 //!    comes after a later commit, and so finds the lock.
-//! 2. A writer that holds [`WRITER`] treats each such lock like a snapshot, including the locks from before it opened.
+//! 2. A writer that holds `WRITER` treats each such lock like a snapshot, including the locks from before it opened.
 use std::io;
 use std::ops::Range;
 use std::path::Path;
@@ -15,7 +15,7 @@ use varve_backend::bbolt::Meta;
 use varve_backend::{Error, Result};
 use varve_vfs::{File, LockKind, RangeLock};
 
-use crate::open::choose_meta;
+use crate::metas::choose_meta;
 
 /// The byte of commit 0.
 const PINS: u64 = 1 << 62;

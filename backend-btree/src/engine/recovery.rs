@@ -10,7 +10,8 @@ use varve_vfs::File;
 
 use super::{BtreeEngine, Writer};
 use crate::checksums::file::{ChecksumFile, LogRef};
-use crate::open::{Opened, check_meta};
+use crate::metas::check_meta;
+use crate::open::Opened;
 use crate::options::Checksums;
 
 /// The reference to the checksum log that follows `meta` in its page.

@@ -161,7 +161,7 @@ impl Db {
         let erasure = if target > 0 {
             match shared.try_erase()? {
                 // This may free the space that erasing lacked.
-                Err(_) => shared.reclaim_space().and_then(|_| shared.try_erase())?,
+                Err(_) => shared.reclaim_space().and_then(|()| shared.try_erase())?,
                 erased => erased,
             }
         } else {

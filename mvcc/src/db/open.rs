@@ -138,7 +138,8 @@ pub(super) fn engine(options: &DbOptions, path: &Path) -> Result<Opened> {
     let pinned = pin_dir(&options.fs, &home, locked).map_err(io_error("resolve", &home))?;
     #[cfg(feature = "btree")]
     let pinned = if options.has_concurrent_readers && options.is_read_only {
-        super::readers::pin(&pinned, &file)?
+        use super::pinned::{capture, lock};
+        capture(&pinned, &file, || lock::open_locked(&pinned, &file))?
     } else {
         pinned
     };

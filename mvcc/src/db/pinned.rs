@@ -21,6 +21,8 @@ use super::log::Log as _;
 use super::log::wal::{WalLog, dir_of};
 use crate::index::SLOT_BYTES;
 
+pub(super) mod lock;
+
 /// A capture is repeated if the writer restarts meanwhile, and a listing of the log if a segment disappears.
 const MAX_ATTEMPTS: usize = 100;
 /// A record that is half copied looks corrupt. After this many attempts, the log is corrupt.
@@ -66,7 +68,7 @@ fn capture_once(fs: &DynFs, path: &Path, tree: Box<dyn File>) -> Result<DynFs> {
     })?;
     sync(&*tree).map_err(|error| Error::io("sync", path, error))?;
 
-    let mut files = HashMap::from_iter([checksums, index].into_iter().zip(sidecars));
+    let mut files: HashMap<_, _> = [checksums, index].into_iter().zip(sidecars).collect();
     files.insert(path.to_owned(), Some(Captured::new(tree, metas, len)));
     let log_names = log.map(|log| {
         let add = |(name, file): (String, _)| {
