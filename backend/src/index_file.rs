@@ -20,8 +20,11 @@ pub trait IndexFile: Send + Sync + Debug {
     /// Fills `buf` from `offset`, or fails.
     fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()>;
 
-    /// Announces that most lookups will read the file, so that a memory map is worth its cost.
-    fn expect_many_reads(&self) {}
+    /// Like [`read_exact_at`](Self::read_exact_at), for frequent reads of bytes that are known to have been written. It
+    /// may use a memory map, in which reading a hole can end the process on a full disk.
+    fn read_written_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.read_exact_at(buf, offset)
+    }
 
     /// Writes all of `buf` at `offset`, and extends the file if necessary.
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()>;

@@ -4,7 +4,8 @@
 //!
 //! A read copies from the map under a shared lock, and only from below a length that the file had under that lock. Every
 //! truncation in this process first takes the lock and invalidates those lengths. The engine's file lock keeps other
-//! processes out, and the file's user writes only to ranges that no reader refers to.
+//! processes out, and the file's user writes only to ranges that no reader refers to. It maps only ranges that it has
+//! written, because tmpfs allocates a page to read a hole, and raises `SIGBUS` if it is full.
 use std::collections::BTreeMap;
 use std::io;
 use std::path::Path;
@@ -21,16 +22,17 @@ pub struct FileMaps(Arc<RwLock<State>>);
 
 #[derive(Debug, Default)]
 struct State {
-    /// By the number of the handle.
+    /// By the number of each handle that may use a map.
     maps: BTreeMap<u64, Mapped>,
     handles: u64,
     /// The truncations in progress. They do not hold the lock, because they can wait for the disk.
     truncations: usize,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 struct Mapped {
-    map: Map,
+    /// `None` until the first mapped read.
+    map: Option<Map>,
     /// The bytes that are known to be in the file.
     len: usize,
 }
@@ -64,15 +66,20 @@ pub struct ScatteredFile {
 }
 
 impl ScatteredFile {
-    /// A handle that reads with system calls until it is [mapped](Self::map).
+    /// `maps` must be the same for all handles of the file.
     pub fn new(file: Box<dyn File>, path: &Path, maps: &FileMaps) -> Self {
         let mut state = maps.lock();
         state.handles += 1;
+        let number = state.handles;
+        // Windows cannot truncate a mapped file.
+        if cfg!(all(unix, target_pointer_width = "64")) && file.as_mappable().is_some() {
+            state.maps.insert(number, Mapped::default());
+        }
         Self {
             ahead: ReadAhead::new(&*file),
             file,
             maps: maps.clone(),
-            number: state.handles,
+            number,
             path: path.into(),
         }
     }
@@ -80,19 +87,6 @@ impl ScatteredFile {
     /// The file, for everything except reading and truncating.
     pub fn file(&self) -> &dyn File {
         &*self.file
-    }
-
-    /// Reads through a map from now on, if the file and the system allow that.
-    pub fn map(&self) {
-        // Windows cannot truncate a mapped file.
-        if cfg!(all(unix, target_pointer_width = "64"))
-            && let Some(map) = self.new_map(0)
-        {
-            self.maps
-                .lock()
-                .maps
-                .insert(self.number, Mapped { map, len: 0 });
-        }
     }
 
     fn new_map(&self, len: usize) -> Option<Map> {
@@ -105,12 +99,18 @@ impl ScatteredFile {
     /// Fills `buf` from `offset`, or fails.
     pub fn read_exact_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         self.ahead.before_read(&*self.file, offset);
+        self.file.read_exact_at(buf, offset)
+    }
+
+    /// The same for bytes that have been written, through a map if the file and the system allow that.
+    pub fn read_mapped_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
+        self.ahead.before_read(&*self.file, offset);
         let state = self.maps.0.read().unwrap_or_else(PoisonError::into_inner);
         let mapped = state.maps.get(&self.number);
         let bytes = mapped.and_then(|mapped| {
             let offset = usize::try_from(offset).ok()?;
             let is_in_file = offset.checked_add(buf.len())? <= mapped.len;
-            is_in_file.then(|| mapped.map.slice(offset, buf.len()))?
+            is_in_file.then(|| mapped.map.as_ref()?.slice(offset, buf.len()))?
         });
         if let Some(bytes) = bytes {
             buf.copy_from_slice(bytes);
@@ -130,8 +130,8 @@ impl ScatteredFile {
         let mut state = state.filter(|state| state.truncations == 0)?;
         let len = usize::try_from(self.file.len().ok()?).ok()?;
         let mut mapped = state.maps.remove(&self.number)?;
-        if len > mapped.map.len() {
-            mapped.map = self.new_map(len)?;
+        if len > mapped.map.as_ref().map_or(0, Map::len) {
+            mapped.map = Some(self.new_map(len)?);
         }
         state.maps.insert(self.number, Mapped { len, ..mapped });
         Some(())
@@ -170,7 +170,7 @@ mod tests {
 
     fn read(file: &ScatteredFile, offset: u64) -> Option<[u8; 4]> {
         let mut bytes = [0; 4];
-        file.read_exact_at(&mut bytes, offset).ok().map(|()| bytes)
+        file.read_mapped_at(&mut bytes, offset).ok().map(|()| bytes)
     }
 
     fn mapped_len(file: &ScatteredFile) -> Option<usize> {
@@ -182,7 +182,9 @@ mod tests {
     fn a_map_follows_growth_and_the_truncations_of_any_handle() {
         let (dir, maps) = (tempfile::tempdir().unwrap(), FileMaps::default());
         let [reader, other] = [(); 2].map(|()| open(&dir.path().join("file"), &maps));
-        reader.map();
+        other.set_len(4).unwrap();
+        reader.read_exact_at(&mut [0; 4], 0).unwrap();
+        assert_eq!(mapped_len(&reader), Some(0), "a plain read may meet a hole");
         for offset in [0, 5 << 20] {
             other.file().write_all_at(b"node", offset).unwrap();
             assert_eq!(
@@ -208,7 +210,6 @@ mod tests {
     fn a_read_beside_truncations_succeeds_or_fails_without_a_signal() {
         let (dir, maps) = (tempfile::tempdir().unwrap(), FileMaps::default());
         let file = open(&dir.path().join("file"), &maps);
-        file.map();
         std::thread::scope(|scope| {
             let truncating = scope.spawn(|| {
                 for _ in 0..2000 {

@@ -56,10 +56,11 @@ impl IndexFile for Opened {
         self.file.read_exact_at(buf, offset)
     }
 
-    fn expect_many_reads(&self) {
+    fn read_written_at(&self, buf: &mut [u8], offset: u64) -> io::Result<()> {
         if self.may_map {
-            self.file.map();
+            return self.file.read_mapped_at(buf, offset);
         }
+        self.file.read_exact_at(buf, offset)
     }
 
     fn write_all_at(&self, buf: &[u8], offset: u64) -> io::Result<()> {

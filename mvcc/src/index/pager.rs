@@ -142,16 +142,8 @@ impl Pager {
 
     /// Uses an existing file. Call [`Ledger::resume`] before the first write.
     pub(crate) fn with_file(self: Arc<Self>, file: Box<dyn IndexFile>) -> Arc<Self> {
-        self.adopt(file);
+        self.file.get_or_init(|| file);
         self
-    }
-
-    fn adopt(&self, file: Box<dyn IndexFile>) -> &dyn IndexFile {
-        // Without a budget, each node is read once.
-        if self.budget.is_some() {
-            file.expect_many_reads();
-        }
-        &**self.file.get_or_init(|| file)
     }
 
     /// A pager for a temporary file beside this one's.
@@ -238,12 +230,8 @@ impl Pager {
             return None;
         }
         let mut bytes = vec![0; extent.len as usize];
-        self.fill(&mut bytes, extent).map(|()| bytes)
-    }
-
-    fn fill(&self, bytes: &mut [u8], extent: Extent) -> Option<()> {
-        self.read_raw(bytes, extent.start * UNIT)?;
-        (crc32c::crc32c(bytes) == extent.checksum).then_some(())
+        self.read_raw(&mut bytes, extent.start * UNIT)?;
+        (crc32c::crc32c(&bytes) == extent.checksum).then_some(bytes)
     }
 
     /// Like [`read`](Self::read), but allocates only if the bytes do not fit in `scratch`.
@@ -255,7 +243,16 @@ impl Pager {
         let Some(bytes) = scratch.get_mut(..extent.len as usize) else {
             return self.read(extent).map(Cow::Owned);
         };
-        self.verified(self.fill(bytes, extent))?;
+        let (file, offset) = (self.verified(self.file.get())?, extent.start * UNIT);
+        // Without a budget, each node is read only once.
+        let read = match self.budget {
+            Some(_) => file.read_written_at(bytes, offset),
+            None => file.read_exact_at(bytes, offset),
+        };
+        self.verified(
+            read.ok()
+                .filter(|()| crc32c::crc32c(bytes) == extent.checksum),
+        )?;
         Ok(Cow::Borrowed(bytes))
     }
 
@@ -281,7 +278,8 @@ impl Pager {
             return Ok(&**file);
         }
         let engine = engine.upgrade().ok_or(io::ErrorKind::Unsupported)?;
-        Ok(self.adopt(engine.open_index(*access)?))
+        let file = engine.open_index(*access)?;
+        Ok(&**self.file.get_or_init(|| file))
     }
 
     /// A resident index needs its file only for the next open, and so yields more to the engine.
