@@ -8,6 +8,11 @@ use std::time::Instant;
 pub trait Clock: Debug + Send + Sync {
     /// The time now, in milliseconds.
     fn now_ms(&self) -> u64;
+
+    /// A time that never jumps, for a clock whose [`now_ms`](Self::now_ms) can be set.
+    fn steady_ms(&self) -> u64 {
+        self.now_ms()
+    }
 }
 
 /// The system's monotonic clock, counted from its own creation.

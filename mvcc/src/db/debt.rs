@@ -79,7 +79,6 @@ impl Shared {
         // The revision is read first, so that it is at least as old as its timestamp.
         let (revision, compacted) = (self.visible(), store.compact_revision().max(1));
         let mut retention = self.retention.lock();
-        let now_ms = retention.period_ms.map_or(0, |_| self.clock.now_ms());
-        retention.target(now_ms, revision, compacted)
+        retention.target(&*self.clock, revision, compacted)
     }
 }

@@ -286,7 +286,8 @@ impl DbOptions {
     ///
     /// The ages of the revisions are stored. Those that were written without this setting, or shortly before a crash,
     /// count from the next open. After a clock that was far ahead, compaction waits for that time, unless you
-    /// [compact](crate::Db::compact) at the current revision. If [`retain_revisions`](Self::retain_revisions) is also set,
+    /// [compact](crate::Db::compact) at the current revision. Setting the clock forward ages only the revisions of earlier
+    /// sessions. If [`retain_revisions`](Self::retain_revisions) is also set,
     /// a revision is kept while either setting covers it.
     ///
     /// ```

@@ -2,6 +2,7 @@
 
 use std::collections::VecDeque;
 
+use crate::clock::Clock;
 use crate::error::Result;
 use crate::schema::META;
 use crate::store::Store;
@@ -9,6 +10,9 @@ use crate::write::WriteTxn;
 
 /// Samples per retention period. History is kept for at most this fraction of the period too long.
 const SAMPLES: u64 = 100;
+
+/// A smaller difference between two clocks can come from reading them one after the other.
+const MIN_STEP_MS: u64 = 1000;
 
 /// The key of the samples in the `meta` bucket, which etcd ignores.
 const META_SAMPLES: &str = "varveRetention";
@@ -29,6 +33,10 @@ pub(super) struct Retention {
     samples: VecDeque<Sample>,
     /// The newest sample in the store.
     stored: Option<Sample>,
+    /// The samples up to this revision are from earlier sessions.
+    inherited: i64,
+    /// The last readings of the clock and of its steady time.
+    last_read_ms: Option<(u64, u64)>,
 }
 
 impl Retention {
@@ -44,18 +52,24 @@ impl Retention {
                 .and_then(|it| decode(&it, store.revision()))
                 .unwrap_or_default();
             self.stored = self.samples.back().copied();
+            self.inherited = self.stored.map_or(0, |it| it.revision);
         }
         Ok(())
     }
 
     /// Records that the database is at `revision`, and returns the revision to compact at, if any.
-    pub(super) fn target(&mut self, now_ms: u64, revision: i64, compacted: i64) -> Option<i64> {
+    pub(super) fn target(
+        &mut self,
+        clock: &dyn Clock,
+        revision: i64,
+        compacted: i64,
+    ) -> Option<i64> {
         let by_count = self.revisions.map(|n| revision.saturating_sub_unsigned(n));
         let Some(period_ms) = self.period_ms else {
             return by_count;
         };
-        // The compacted revision's sample still reveals a clock that is behind. A later manual compaction ends the effect
-        // of one that was far ahead.
+        let now_ms = self.read_clock(clock);
+        // The compacted revision's sample still reveals a clock that is behind.
         self.samples.retain(|it| it.revision >= compacted);
         if revision > compacted {
             self.record(now_ms, revision, period_ms / SAMPLES);
@@ -66,6 +80,32 @@ impl Retention {
         }
         let by_age = self.samples.front().filter(|it| is_old(it))?.revision;
         Some(by_count.map_or(by_age, |by_count| by_count.min(by_age)))
+    }
+
+    /// Returns the time. A step forward, as when a device learns the date, does not age this session's samples.
+    fn read_clock(&mut self, clock: &dyn Clock) -> u64 {
+        let (now_ms, steady_ms) = (clock.now_ms(), clock.steady_ms());
+        if let Some((then_ms, steady_then_ms)) = self.last_read_ms.replace((now_ms, steady_ms)) {
+            let elapsed_ms = steady_ms.saturating_sub(steady_then_ms);
+            let step_ms = now_ms.saturating_sub(then_ms).saturating_sub(elapsed_ms);
+            let is_moved =
+                |it: &&mut Sample| step_ms >= MIN_STEP_MS && it.revision > self.inherited;
+            for sample in self.samples.iter_mut().filter(is_moved) {
+                let moved_ms = sample.time_ms.saturating_add(step_ms).min(now_ms);
+                sample.time_ms = sample.time_ms.max(moved_ms);
+                self.stored = None;
+            }
+        }
+        now_ms
+    }
+
+    /// Lets a manual compaction at `revision` end the effect of a clock that was far ahead.
+    pub(super) fn forget_future(&mut self, revision: i64, now_ms: u64) {
+        let is_future = |it: &&mut Sample| it.revision <= revision && it.time_ms > now_ms;
+        for sample in self.samples.iter_mut().filter(is_future) {
+            sample.time_ms = now_ms;
+            self.stored = None;
+        }
     }
 
     fn record(&mut self, time_ms: u64, revision: i64, spacing_ms: u64) {

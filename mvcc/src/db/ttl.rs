@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::{Duration, SystemTime};
 
@@ -16,7 +17,7 @@ use bytes::Bytes;
 use varve_backend::KeyRange;
 
 use super::gaps::Gaps;
-use crate::clock::Clock;
+use crate::clock::{Clock, SystemClock};
 use crate::error::{Error, Result};
 use crate::lease::MAX_LEASE_TTL_SECONDS;
 use crate::read::ReadView;
@@ -36,6 +37,11 @@ impl Clock for WallClock {
     fn now_ms(&self) -> u64 {
         let since_epoch = SystemTime::UNIX_EPOCH.elapsed();
         since_epoch.map_or(0, ceil_ms)
+    }
+
+    fn steady_ms(&self) -> u64 {
+        static STEADY: LazyLock<SystemClock> = LazyLock::new(SystemClock::new);
+        STEADY.now_ms()
     }
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use varve_mvcc::backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Db, Durability, EngineKind, ManualClock};
+use varve_mvcc::{Clock, Db, Durability, EngineKind, ManualClock};
 use varve_vfs::Fs;
 
 use super::support::{ENGINES, Fixture, PATH};
@@ -181,5 +181,37 @@ fn a_boot_with_the_clock_behind_compacts_no_new_history() {
         assert!(session.0.snapshot_at(revision).is_ok(), "{idle_ms}");
         pass(&session, HOUR_MS);
         assert!(session.0.snapshot_at(revision).is_err(), "{idle_ms}");
+    }
+}
+
+/// A clock that can be set without time passing.
+#[derive(Debug, Default)]
+struct Settable {
+    steady: ManualClock,
+    steps: ManualClock,
+}
+
+impl Clock for Settable {
+    fn now_ms(&self) -> u64 {
+        self.steady.now_ms() + self.steps.now_ms()
+    }
+
+    fn steady_ms(&self) -> u64 {
+        self.steady.now_ms()
+    }
+}
+
+#[test]
+fn setting_the_clock_forward_does_not_age_this_sessions_history() {
+    let clock = Arc::new(Settable::default());
+    let options = Db::options().retain_for(Duration::from_hours(1));
+    let db = options.clock(clock.clone()).in_memory().unwrap();
+    let revision = db.put("key", "old").unwrap();
+    db.put("key", "new").unwrap();
+    db.run_maintenance().unwrap();
+    for (clock, is_kept) in [(&clock.steps, true), (&clock.steady, false)] {
+        clock.advance_ms(1 << 40);
+        db.run_maintenance().unwrap();
+        assert_eq!(db.snapshot_at(revision).is_ok(), is_kept);
     }
 }

@@ -100,6 +100,19 @@ fn a_wrong_clock_does_not_make_new_history_look_old() {
 }
 
 #[test]
+fn a_compaction_without_a_write_ends_the_effect_of_a_clock_that_was_ahead() {
+    let engine = Arc::new(MemoryEngine::new());
+    drop(run_at(&engine, 1 << 20));
+    let options = Db::options().retain_for(Duration::from_mins(1000));
+    let options = options.clock(Arc::new(ManualClock::new()));
+    let db = options.open_engine(engine.clone()).unwrap();
+    db.compact(db.revision()).unwrap();
+    drop(db);
+    let oldest = [1, 1001].map(|minutes| run_at(&engine, minutes).1);
+    assert_eq!(oldest, [2, 3]);
+}
+
+#[test]
 fn frequent_runs_store_few_samples_and_unusable_ones_are_ignored() {
     let engine = Arc::new(MemoryEngine::new());
     let stored = || {
