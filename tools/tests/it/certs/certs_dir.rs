@@ -275,6 +275,27 @@ fn etcd_takes_over_with_the_flags_that_preflight_prints() {
 }
 
 #[test]
+#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
+fn etcd_takes_over_with_the_file_keys_that_preflight_prints() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let ([mut varve, _b, _c], [a, b, _], cluster) = cluster(&pki);
+    let own = format!(
+        "name: a\ndata-dir: a.data\ncerts-dir: tls\nadvertise-host: {a}:{CLIENT_PORT}\ninitial-cluster: {cluster}\n\
+         client-transport-security:\n  trusted-ca-file: tls/ca.crt\n"
+    );
+    fs::write(pki.path("file"), &own).unwrap();
+    let report = run_preflight(&pki, "--offline --config-file=file");
+    let (_, printed) = report.split_once("to the configuration file:\n").unwrap();
+    let (printed, _) = printed.split_once("\n\n").unwrap();
+    fs::write(pki.path("file"), own + printed).unwrap();
+    varve.stop(TIMEOUT).unwrap();
+    let _etcd = pki.spawn(&required_path("VARVE_ETCD37"), "etcd", "--config-file=file");
+    wait_for("a write", || pki.dir_ctl(a, "put other 1").ok());
+    assert_eq!(pki.dir_ctl(b, "get other").unwrap(), "other\n1\n");
+    pki.assert_mtls(a);
+}
+
+#[test]
 fn preflight_prints_quoted_flags_or_file_keys() {
     let pki = Pki::new();
     pki.certs("create tls --member a=127.0.0.1");
@@ -288,7 +309,7 @@ fn preflight_prints_quoted_flags_or_file_keys() {
     )
     .unwrap();
     let report = run_preflight(&pki, "--offline --config-file=file");
-    let expected = r#"name: "a", client-transport-security.cert-file: "tls/a.crt""#;
+    let expected = "\nname: \"a\"\nclient-transport-security:\n  cert-file: \"tls/a.crt\"\n";
     assert!(report.contains(expected), "{report}");
 }
 
