@@ -13,6 +13,8 @@
 pub mod advice;
 #[doc(hidden)]
 pub mod failure;
+#[doc(hidden)]
+pub mod merge;
 mod metrics;
 pub mod prefixes;
 #[doc(hidden)]

@@ -16,6 +16,8 @@ use crate::web::answer::page;
 use crate::web::frame::{Frame, Place};
 use crate::web::visit::Visit;
 
+const MAX_CLIENTS: usize = 20;
+
 #[derive(Template)]
 #[template(path = "load.html")]
 struct LoadPage {
@@ -24,6 +26,7 @@ struct LoadPage {
     window: String,
     total: Cells,
     clients: Vec<(Caller, Cells)>,
+    is_truncated: bool,
     prefixes: Vec<(Markup, Cells)>,
 }
 
@@ -64,12 +67,14 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         queued: micros(usage.queue_micros),
         rejected: count(usage.rejected),
     };
-    let (clients, prefixes) = (clients.iter(), prefixes.iter());
+    let is_truncated = clients.len() > MAX_CLIENTS;
+    let (clients, prefixes) = (clients.iter().take(MAX_CLIENTS), prefixes.iter());
     let load_page = LoadPage {
         frame: site.frame(visit, Place::Load, "Load"),
         coverage,
         window: window(seconds),
         total: cells(&total),
+        is_truncated,
         clients: clients
             .map(|(member, one)| {
                 (

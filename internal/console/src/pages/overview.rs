@@ -6,6 +6,7 @@ use futures_util::future::join_all;
 use http::{Response, StatusCode};
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
 use varve_diagnosis::Metrics;
+use varve_diagnosis::merge::merge;
 use varve_diagnosis::units::{number, signed_size, time};
 use varve_diagnosis::{
     Examined, Finding, Probed, Program, Weight, checklist, diagnose_probed, replication,
@@ -30,7 +31,7 @@ struct Overview {
     frame: Frame,
     headline: String,
     is_well: bool,
-    findings: Vec<Finding>,
+    issues: Vec<Issue>,
     members: Vec<Row>,
     /// Learners, priorities and round-trip times that need no attention.
     replication: Vec<Finding>,
@@ -57,6 +58,39 @@ struct Row {
     url: String,
 }
 
+/// The findings that have one cause.
+struct Issue {
+    summaries: Vec<String>,
+    /// The first one, with the explanations of all.
+    finding: Finding,
+    /// Each alarm that can be disarmed, with its member's name.
+    alarms: Vec<(AlarmMember, String)>,
+}
+
+fn issues(findings: &[Finding], seen: &[Seen]) -> Vec<Issue> {
+    let named = |alarm: AlarmMember| {
+        let member = seen.iter().find(|it| it.member.id == alarm.member_id);
+        (
+            alarm,
+            member.map_or_else(|| format!("{:x}", alarm.member_id), Seen::name),
+        )
+    };
+    let issues = merge(findings).into_iter().map(|group| Issue {
+        summaries: group.summaries(),
+        finding: Finding {
+            why: group.details.join(" "),
+            ..group.first.clone()
+        },
+        alarms: group
+            .findings
+            .iter()
+            .filter_map(|it| it.alarm)
+            .map(named)
+            .collect(),
+    });
+    issues.collect()
+}
+
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let seen = members::look(&visit.client, site.requires_tls(visit)).await?;
@@ -66,7 +100,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         .zip(&metrics)
         .map(|(seen, metrics)| seen.probed(metrics.as_ref()))
         .collect();
-    let findings = findings(visit, &probed).await?;
+    let issues = issues(&findings(visit, &probed).await?, &seen);
     let examined = Probed::examined(&probed);
     let mut replication = replication(&examined);
     replication.retain(|finding| finding.weight == Weight::Good);
@@ -76,14 +110,14 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let rows = seen.iter().zip(&examined);
     let overview = Overview {
         frame: site.frame(visit, Place::Overview, "Overview"),
-        headline: headline(&findings, seen.len()),
-        is_well: findings.is_empty(),
+        headline: headline(issues.len(), seen.len()),
+        is_well: issues.is_empty(),
         here: here.map(Seen::name).unwrap_or_default(),
         members: rows
             .map(|(seen, examined)| row(seen, examined, newest))
             .collect(),
         checklist: checklist(&examined),
-        findings,
+        issues,
         replication,
     };
     Ok(page(StatusCode::OK, &overview))
@@ -132,12 +166,12 @@ async fn alarms(visit: &Visit) -> Result<Result<Vec<AlarmMember>, Finding>, Fail
     }))
 }
 
-fn headline(findings: &[Finding], members: usize) -> String {
-    match (findings.len(), members) {
+fn headline(issues: usize, members: usize) -> String {
+    match (issues, members) {
         (0, 1) => "The cluster is healthy".to_owned(),
         (0, members) => format!("All {members} members are healthy"),
         (1, _) => "1 issue needs attention".to_owned(),
-        (findings, _) => format!("{findings} issues need attention"),
+        (issues, _) => format!("{issues} issues need attention"),
     }
 }
 

@@ -36,3 +36,41 @@ async fn it_shows_sorted_members_versions_quotas_and_backups() {
         .until("", |page| page.has("a client downloaded a snapshot"))
         .await;
 }
+
+#[tokio::test]
+async fn the_alarms_of_all_members_are_one_issue() {
+    use varve_client::proto::etcdserverpb::{
+        AlarmRequest, AlarmType, MemberListRequest, alarm_request::AlarmAction,
+    };
+
+    let servers = varve_server::Server::builder()
+        .temporary()
+        .start_cluster(3)
+        .unwrap();
+    servers[0].ready().await.unwrap();
+    let client = servers[0].client();
+    for member in client
+        .member_list(MemberListRequest::default())
+        .await
+        .unwrap()
+        .members
+    {
+        let request = AlarmRequest {
+            action: AlarmAction::Activate.into(),
+            member_id: member.id,
+            alarm: AlarmType::Nospace.into(),
+        };
+        client.alarm(request).await.unwrap();
+    }
+    let mut visitor = Visitor::new(servers[0].client_url().address());
+    let page = visitor
+        .until("", |page| {
+            page.html.matches("exceeded its storage quota").count() == 3
+        })
+        .await;
+    assert_eq!(
+        page.html.matches("The cluster rejects writes").count(),
+        1,
+        "{page:?}"
+    );
+}

@@ -278,3 +278,17 @@ async fn charts_have_samples_from_before_the_first_visit() {
     stop.send(true).unwrap();
     recorder.await.unwrap();
 }
+
+#[tokio::test]
+async fn the_load_page_lists_only_the_most_expensive_connections() {
+    let (server, (stop, _)) = (Server::start().await, watch::channel(false));
+    let client = |n| format!(r#"{{"user": "user-{n}.", "usage": {{"cost": {n}}}}}"#);
+    let clients: Vec<_> = (1..=100).map(client).collect();
+    let report = Fixed(Ok(format!(r#"{{"clients": [{}]}}"#, clients.join(","))));
+    let page = visit(console(&server, report, &stop))
+        .await
+        .get("load")
+        .await;
+    assert!(page.has("user-81.") && !page.has("user-80."), "{page:?}");
+    assert!(page.has("Only the 20 most expensive"), "{page:?}");
+}

@@ -4,7 +4,6 @@ mod clocks;
 mod clusters;
 mod integrity;
 mod membership;
-mod merge;
 mod passwords;
 mod report;
 mod revisions;

@@ -2,9 +2,9 @@
 use std::io::IsTerminal as _;
 
 use serde_json::{Value, json};
+use varve_diagnosis::merge::merge;
 use varve_diagnosis::{Examined, Finding, Program, Weight};
 
-use super::merge::merge;
 use crate::console::terminal_shows_colours;
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;

@@ -1,12 +1,14 @@
-//! Merges findings that repeat for several members, so that the text report gives each piece of advice once.
-use varve_diagnosis::Finding;
+//! Merges findings that repeat for several members, so that a report gives each piece of advice once.
+use crate::Finding;
 
 /// Findings with the same weight and steps, and either one summary or one explanation.
 #[derive(Debug)]
-pub(super) struct Merged<'a> {
-    pub(super) first: &'a Finding,
+pub struct Merged<'a> {
+    pub first: &'a Finding,
+    /// All of them, including the first.
+    pub findings: Vec<&'a Finding>,
     summaries: Vec<&'a str>,
-    pub(super) details: Vec<&'a str>,
+    pub details: Vec<&'a str>,
 }
 
 impl<'a> Merged<'a> {
@@ -25,11 +27,12 @@ impl<'a> Merged<'a> {
         if !list.contains(&text) {
             list.push(text);
         }
+        self.findings.push(finding);
         true
     }
 
     /// The summaries, with `Member a: X` and `Member b: X` joined as `Members a, b: X`.
-    pub(super) fn summaries(&self) -> Vec<String> {
+    pub fn summaries(&self) -> Vec<String> {
         let mut lines: Vec<(Vec<&str>, &str)> = Vec::new();
         for summary in &self.summaries {
             let parts = summary
@@ -54,12 +57,13 @@ impl<'a> Merged<'a> {
 }
 
 /// Each group takes the position of its first finding.
-pub(super) fn merge(findings: &[Finding]) -> Vec<Merged<'_>> {
+pub fn merge(findings: &[Finding]) -> Vec<Merged<'_>> {
     let mut groups: Vec<Merged<'_>> = Vec::new();
     for finding in findings {
         if !groups.iter_mut().any(|group| group.absorb(finding)) {
             groups.push(Merged {
                 first: finding,
+                findings: vec![finding],
                 summaries: vec![&finding.what],
                 details: vec![&finding.why],
             });
