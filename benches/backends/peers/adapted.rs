@@ -4,13 +4,16 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 
-use crate::shared::database::{Commit, Database, Open, Reader, Tuning};
+use crate::shared::database::{Commit, Database, Reader, Tuning};
 use crate::store::Revisions;
 use crate::workload::{Values, consume, revision};
 
 pub(crate) struct Adapted(Box<dyn Database>);
 
-pub(crate) fn open(open: Open, dir: &Path) -> Result<Adapted> {
+pub(crate) fn open(
+    open: fn(&Path, Tuning) -> Result<Box<dyn Database>>,
+    dir: &Path,
+) -> Result<Adapted> {
     open(dir, Tuning::default()).map(Adapted)
 }
 

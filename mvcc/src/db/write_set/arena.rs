@@ -62,7 +62,7 @@ pub(super) fn copy(buffer: &mut BytesMut, bytes: &[u8]) -> Bytes {
 
 /// Copies a small key or value, which would otherwise keep all the replaced writes in its buffer.
 pub(in crate::db) fn detach(bytes: Bytes) -> Bytes {
-    if bytes.len() < MAX_BUFFER_BYTES / 4 {
+    if bytes.len() < RANGE_BUFFER_BYTES / 4 {
         return Bytes::copy_from_slice(&bytes);
     }
     bytes

@@ -13,7 +13,7 @@ fn a_commit_in_memory_does_not_copy_the_database() {
     let cost = |keys: u32| {
         let (engine, mut batch) = (MemoryEngine::new(), Batch::new());
         let put = |batch: &mut Batch, n: u32| {
-            batch.put(Bucket::new("a"), n.to_string().into(), "".into())
+            batch.put(Bucket::new("a"), n.to_string().into(), "".into());
         };
         (0..keys).for_each(|n| put(&mut batch, n));
         engine.commit(&batch).unwrap();
