@@ -314,10 +314,7 @@ impl Db {
         let shared = self.after_batches();
         // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
         self.commit_to_engine()?;
-        shared.compact(shared.lock_writes()?, revision, false)?;
-        let now_ms = shared.clock.now_ms();
-        shared.retention.lock().forget_future(revision, now_ms);
-        Ok(())
+        shared.compact(shared.lock_writes()?, revision, false)
     }
 
     /// Deletes expired keys and applies the retention settings now. A background thread does the same, so this

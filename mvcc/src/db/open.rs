@@ -16,7 +16,7 @@ use varve_vfs::{DynFs, OpenOptions, anchor, durable, parent_dir, pin_dir, resolv
 
 use super::links;
 use super::log::Log;
-use super::options::DbOptions;
+use super::options::{DbOptions, WeakBtree};
 use super::reserve::Reserve;
 use crate::checkpoint::state::Role;
 use crate::engine_kind::EngineKind;
@@ -40,12 +40,6 @@ const DEFAULT_ENGINE: EngineKind = if cfg!(feature = "btree") {
 } else {
     EngineKind::Lsm
 };
-
-/// Weak, because a closed database must not stay locked.
-#[cfg(feature = "btree")]
-pub(super) type WeakBtree = std::sync::Weak<varve_backend_btree::BtreeEngine>;
-#[cfg(not(feature = "btree"))]
-pub(super) type WeakBtree = std::sync::Weak<()>;
 
 pub(super) struct Opened {
     pub engine: Arc<dyn Engine>,

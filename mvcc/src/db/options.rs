@@ -26,7 +26,7 @@ pub struct DbOptions {
     pub(super) access: FileAccess,
     /// Set once the engine is open.
     #[cfg(any(feature = "btree", feature = "lsm"))]
-    pub(super) btree: super::open::WeakBtree,
+    pub(super) btree: WeakBtree,
     #[cfg(feature = "lsm")]
     pub(super) compression: u8,
     pub(super) is_read_only: bool,
@@ -36,6 +36,12 @@ pub struct DbOptions {
     pub(super) retention: Retention,
     pub(super) clock: Arc<dyn Clock>,
 }
+
+/// Weak, because a closed database must not stay locked.
+#[cfg(feature = "btree")]
+pub(super) type WeakBtree = std::sync::Weak<varve_backend_btree::BtreeEngine>;
+#[cfg(all(feature = "lsm", not(feature = "btree")))]
+pub(super) type WeakBtree = std::sync::Weak<()>;
 
 impl Default for DbOptions {
     fn default() -> Self {
@@ -285,10 +291,13 @@ impl DbOptions {
     /// Compacts automatically, keeping every revision that was current within the last `period`.
     ///
     /// The ages of the revisions are stored. Those that were written without this setting, or shortly before a crash,
-    /// count from the next open. After a clock that was far ahead, compaction waits for that time, unless you
-    /// [compact](crate::Db::compact) at the current revision. Setting the clock forward ages only the revisions of earlier
-    /// sessions. If [`retain_revisions`](Self::retain_revisions) is also set,
-    /// a revision is kept while either setting covers it.
+    /// count from the next open. If [`retain_revisions`](Self::retain_revisions) is also set, a revision is kept while
+    /// either setting covers it.
+    ///
+    /// While the database is open, history ages by a monotonic clock, which stops while the machine is suspended. The
+    /// system time tells how long the database was closed, so a clock that is set forward meanwhile ages the history. After
+    /// a clock that was ahead, closed periods do not count, until you [compact](crate::Db::compact) at the current revision
+    /// and reopen.
     ///
     /// ```
     /// use std::time::Duration;
@@ -305,7 +314,8 @@ impl DbOptions {
     }
 
     /// Replaces the clock for TTLs and retention. The default is the system time, in milliseconds since the Unix
-    /// epoch. TTL deadlines are stored, so every clock used with one database must have the same epoch.
+    /// epoch. TTL deadlines are stored, so every clock used with one database must have the same epoch. One that can
+    /// be set should also implement [`Clock::steady_ms`].
     ///
     /// ```
     /// use std::{sync::Arc, time::Duration};

@@ -1,4 +1,6 @@
 //! Chooses the revision for automatic compaction.
+//!
+//! Within a session, history ages by the clock's steady time. The wall time only tells how long the database was closed.
 
 use std::collections::VecDeque;
 
@@ -33,9 +35,7 @@ pub(super) struct Retention {
     samples: VecDeque<Sample>,
     /// The newest sample in the store.
     stored: Option<Sample>,
-    /// The samples up to this revision are from earlier sessions.
-    inherited: i64,
-    /// The last readings of the clock and of its steady time.
+    /// The last result of [`now_ms`](Self::now_ms), and the steady time then.
     last_read_ms: Option<(u64, u64)>,
 }
 
@@ -52,7 +52,6 @@ impl Retention {
                 .and_then(|it| decode(&it, store.revision()))
                 .unwrap_or_default();
             self.stored = self.samples.back().copied();
-            self.inherited = self.stored.map_or(0, |it| it.revision);
         }
         Ok(())
     }
@@ -68,9 +67,9 @@ impl Retention {
         let Some(period_ms) = self.period_ms else {
             return by_count;
         };
-        let now_ms = self.read_clock(clock);
-        // The compacted revision's sample still reveals a clock that is behind.
-        self.samples.retain(|it| it.revision >= compacted);
+        // This lets a manual compaction end the effect of a clock that was far ahead.
+        self.samples.retain(|it| it.revision > compacted);
+        let now_ms = self.now_ms(clock);
         if revision > compacted {
             self.record(now_ms, revision, period_ms / SAMPLES);
         }
@@ -82,37 +81,32 @@ impl Retention {
         Some(by_count.map_or(by_age, |by_count| by_count.min(by_age)))
     }
 
-    /// Returns the time. A step forward, as when a device learns the date, does not age this session's samples.
-    fn read_clock(&mut self, clock: &dyn Clock) -> u64 {
-        let (now_ms, steady_ms) = (clock.now_ms(), clock.steady_ms());
-        if let Some((then_ms, steady_then_ms)) = self.last_read_ms.replace((now_ms, steady_ms)) {
-            let elapsed_ms = steady_ms.saturating_sub(steady_then_ms);
-            let step_ms = now_ms.saturating_sub(then_ms).saturating_sub(elapsed_ms);
-            let is_moved =
-                |it: &&mut Sample| step_ms >= MIN_STEP_MS && it.revision > self.inherited;
-            for sample in self.samples.iter_mut().filter(is_moved) {
-                let moved_ms = sample.time_ms.saturating_add(step_ms).min(now_ms);
-                sample.time_ms = sample.time_ms.max(moved_ms);
-                self.stored = None;
+    /// The time on the samples' scale, which is never behind a sample or the wall time.
+    fn now_ms(&mut self, clock: &dyn Clock) -> u64 {
+        let (wall_ms, steady_ms) = (clock.now_ms(), clock.steady_ms());
+        let mut now_ms = match (self.samples.back(), self.last_read_ms) {
+            (None, _) => wall_ms,
+            (Some(newest), None) => wall_ms.max(newest.time_ms),
+            (_, Some((then_ms, steady_then_ms))) => {
+                then_ms.saturating_add(steady_ms.saturating_sub(steady_then_ms))
             }
+        };
+        let step_ms = wall_ms.saturating_sub(now_ms);
+        if step_ms >= MIN_STEP_MS {
+            // The clock was set forward. The samples keep their ages, also for the next session.
+            for sample in &mut self.samples {
+                sample.time_ms += step_ms;
+            }
+            (now_ms, self.stored) = (wall_ms, None);
         }
+        self.last_read_ms = Some((now_ms, steady_ms));
         now_ms
-    }
-
-    /// Lets a manual compaction at `revision` end the effect of a clock that was far ahead.
-    pub(super) fn forget_future(&mut self, revision: i64, now_ms: u64) {
-        let is_future = |it: &&mut Sample| it.revision <= revision && it.time_ms > now_ms;
-        for sample in self.samples.iter_mut().filter(is_future) {
-            sample.time_ms = now_ms;
-            self.stored = None;
-        }
     }
 
     fn record(&mut self, time_ms: u64, revision: i64, spacing_ms: u64) {
         let mut newest = self.samples.iter().rev();
         let (last, previous) = (newest.next(), newest.next());
-        // A clock that is behind, as after a boot, must not make new history look old.
-        if last.is_some_and(|last| last.revision >= revision || last.time_ms > time_ms) {
+        if last.is_some_and(|last| last.revision >= revision) {
             return;
         }
         if previous.is_some_and(|previous| time_ms - previous.time_ms <= spacing_ms) {

@@ -1,6 +1,7 @@
 //! Automatic compaction.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -152,48 +153,18 @@ fn small_obsolete_rows_do_not_pile_up_beside_large_values() {
     );
 }
 
-#[test]
-fn a_boot_with_the_clock_behind_compacts_no_new_history() {
-    const HOUR_MS: u64 = 3_600_000;
-    for idle_ms in [0, 2 * HOUR_MS] {
-        let fixture = Fixture::new(EngineKind::Btree);
-        let boot = || {
-            let clock = Arc::new(ManualClock::new());
-            let options = fixture.options().retain_for(Duration::from_millis(HOUR_MS));
-            (options.clock(clock.clone()).open(PATH).unwrap(), clock)
-        };
-        let pass = |(db, clock): &(Db, Arc<ManualClock>), ms| {
-            clock.advance_ms(ms);
-            db.run_maintenance().unwrap();
-        };
-        let session = boot();
-        pass(&session, 1000 * HOUR_MS);
-        session.0.put("key", "old").unwrap();
-        pass(&session, 0);
-        pass(&session, idle_ms);
-        drop(session);
-
-        let session = boot();
-        let revision = session.0.put("key", "new").unwrap();
-        session.0.put("key", "newer").unwrap();
-        pass(&session, 0);
-        pass(&session, 1005 * HOUR_MS);
-        assert!(session.0.snapshot_at(revision).is_ok(), "{idle_ms}");
-        pass(&session, HOUR_MS);
-        assert!(session.0.snapshot_at(revision).is_err(), "{idle_ms}");
-    }
-}
+const HOUR_MS: u64 = 3_600_000;
 
 /// A clock that can be set without time passing.
 #[derive(Debug, Default)]
 struct Settable {
     steady: ManualClock,
-    steps: ManualClock,
+    offset_ms: AtomicU64,
 }
 
 impl Clock for Settable {
     fn now_ms(&self) -> u64 {
-        self.steady.now_ms() + self.steps.now_ms()
+        self.steady.now_ms() + self.offset_ms.load(Ordering::SeqCst)
     }
 
     fn steady_ms(&self) -> u64 {
@@ -202,16 +173,31 @@ impl Clock for Settable {
 }
 
 #[test]
-fn setting_the_clock_forward_does_not_age_this_sessions_history() {
-    let clock = Arc::new(Settable::default());
-    let options = Db::options().retain_for(Duration::from_hours(1));
-    let db = options.clock(clock.clone()).in_memory().unwrap();
-    let revision = db.put("key", "old").unwrap();
-    db.put("key", "new").unwrap();
-    db.run_maintenance().unwrap();
-    for (clock, is_kept) in [(&clock.steps, true), (&clock.steady, false)] {
-        clock.advance_ms(1 << 40);
+fn history_ages_by_the_time_that_passes_however_the_clock_is_set() {
+    let rng = &mut fastrand::Rng::with_seed(1);
+    let (fixture, clock) = (
+        Fixture::new(EngineKind::Btree),
+        Arc::new(Settable::default()),
+    );
+    let options = fixture.options().clock(clock.clone());
+    let options = options.retain_for(Duration::from_hours(3));
+    let mut db = options.clone().open(PATH).unwrap();
+    for hour in 0..60 {
+        let revision = db.put("key", "").unwrap();
         db.run_maintenance().unwrap();
-        assert_eq!(db.snapshot_at(revision).is_ok(), is_kept);
+        let date_ms = [0, 1, 1000, 100_000][rng.usize(..4)] * HOUR_MS;
+        clock.offset_ms.store(date_ms, Ordering::SeqCst);
+        clock.steady.advance_ms(HOUR_MS);
+        db.run_maintenance().unwrap();
+        // Reopening after a clock that was ahead loses the time since the last write.
+        let kept = revision - db.oldest_revision().unwrap();
+        assert!(
+            (2.min(hour + 1)..=3).contains(&kept),
+            "{kept} in hour {hour}"
+        );
+        if hour % 10 == 9 {
+            db.close().unwrap();
+            db = options.clone().open(PATH).unwrap();
+        }
     }
 }

@@ -88,7 +88,7 @@ fn run_at(engine: &Arc<MemoryEngine>, minutes: u64) -> (Db, i64) {
 fn a_wrong_clock_does_not_make_new_history_look_old() {
     let engine = Arc::default();
     let oldest = [5000, 0, 5999, 6000].map(|minutes| run_at(&engine, minutes).1);
-    assert_eq!(oldest, [1, 1, 1, 2]);
+    assert_eq!(oldest, [1, 1, 1, 3]);
 
     drop(run_at(&engine, 1 << 20));
     let (db, _) = run_at(&engine, 7000);
@@ -103,9 +103,7 @@ fn a_wrong_clock_does_not_make_new_history_look_old() {
 fn a_compaction_without_a_write_ends_the_effect_of_a_clock_that_was_ahead() {
     let engine = Arc::new(MemoryEngine::new());
     drop(run_at(&engine, 1 << 20));
-    let options = Db::options().retain_for(Duration::from_mins(1000));
-    let options = options.clock(Arc::new(ManualClock::new()));
-    let db = options.open_engine(engine.clone()).unwrap();
+    let db = Db::options().open_engine(engine.clone()).unwrap();
     db.compact(db.revision()).unwrap();
     drop(db);
     let oldest = [1, 1001].map(|minutes| run_at(&engine, minutes).1);
