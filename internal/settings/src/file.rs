@@ -42,12 +42,44 @@ pub(super) fn load(
     typed: &Typed,
     environment: &Environment,
 ) -> Result<(Flags, Vec<Warning>), ConfigError> {
+    configure(path, &read_text(path)?, typed, environment)
+}
+
+fn read_text(path: &str) -> Result<String, ConfigError> {
     let unreadable = |e: &dyn std::fmt::Display| {
         ConfigError::Invalid(format!("failed to read the configuration file {path}: {e}"))
     };
     let text = std::fs::read(path).map_err(|e| unreadable(&e))?;
-    let text = decode(&text).map_err(|e| unreadable(&e))?;
-    configure(path, &text, typed, environment)
+    decode(&text).map_err(|e| unreadable(&e))
+}
+
+/// The file's settings as flags in its own spelling, and the keys that have no flag.
+pub fn as_flags(path: &str) -> Result<(Vec<String>, Vec<String>), ConfigError> {
+    let read = settings::read(&read_text(path)?).map_err(ConfigError::Invalid)?;
+    let table = argv::table(&Flags::command());
+    let (mut flags, mut other_keys) = (Vec::new(), read.unknown);
+    for Setting { key, flag, value } in read.known {
+        if is_unset(
+            flag,
+            &value,
+            table.get(flag).is_some_and(|known| known.keeps),
+        ) {
+            continue;
+        }
+        if table.contains_key(flag) || known::unsupported(flag).is_some() {
+            flags.push(format!("--{flag}={value}"));
+        } else {
+            other_keys.push(key);
+        }
+    }
+    Ok((flags, other_keys))
+}
+
+/// Whether a key's value stands for the default. `keeps` is set for a flag that ignores an empty value.
+fn is_unset(flag: &str, value: &str, keeps: bool) -> bool {
+    let is_default = matches!(value, "" | "0" | "0ns")
+        && declaration(flag).is_some_and(|setting| setting.empty_key_is_default);
+    is_default || value.is_empty() && keeps
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, as etcd's YAML parser does.
@@ -96,9 +128,7 @@ fn configure(
     for Setting { key, flag, value } in read.known {
         warnings.extend(Warning::if_empty(flag, &value));
         let known = table.get(flag);
-        let is_default = matches!(&*value, "" | "0" | "0ns")
-            && declaration(flag).is_some_and(|setting| setting.empty_key_is_default);
-        if is_default || value.is_empty() && known.is_some_and(|known| known.keeps) {
+        if is_unset(flag, &value, known.is_some_and(|known| known.keeps)) {
             continue;
         }
         match known {

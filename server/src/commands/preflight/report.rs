@@ -30,8 +30,6 @@ struct Finding {
     level: Level,
     section: &'static str,
     message: String,
-    /// Printed below the message as they are, for pasting.
-    lines: Vec<String>,
 }
 
 #[derive(Debug, Default)]
@@ -53,7 +51,6 @@ impl Report {
             level,
             section: self.section,
             message: message.to_string(),
-            lines: Vec::new(),
         };
         if !self.findings.contains(&finding) {
             self.findings.push(finding);
@@ -66,15 +63,6 @@ impl Report {
 
     pub(super) fn note(&mut self, message: impl Display) {
         self.add(Level::Note, message);
-    }
-
-    pub(super) fn note_with_lines(&mut self, message: &str, lines: Vec<String>) {
-        self.findings.push(Finding {
-            level: Level::Note,
-            section: self.section,
-            message: message.to_owned(),
-            lines,
-        });
     }
 
     pub(super) fn warning(&mut self, message: impl Display) {
@@ -97,12 +85,7 @@ impl Report {
     }
 
     pub(super) fn to_json(&self) -> String {
-        let entry = |f: &Finding| {
-            let message = [std::slice::from_ref(&f.message), &f.lines]
-                .concat()
-                .join("\n");
-            json!({"level": f.level.name(), "check": f.section, "message": message})
-        };
+        let entry = |f: &Finding| json!({"level": f.level.name(), "check": f.section, "message": f.message});
         let findings: Vec<_> = self.findings.iter().map(entry).collect();
         format!(
             "{:#}",
@@ -122,9 +105,6 @@ impl Display for Report {
                 finding.level.name(),
                 finding.section
             )?;
-            for line in &finding.lines {
-                writeln!(f, "{}", line.replace(char::is_control, " "))?;
-            }
         }
         let [errors, warnings] =
             [Level::Error, Level::Warning].map(|level| match self.count(level) {

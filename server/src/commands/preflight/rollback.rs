@@ -1,9 +1,5 @@
 //! The etcd flags that replace `--certs-dir`, `--advertise-host` and `--join`.
-use std::collections::BTreeMap;
-
-use serde_json::json;
-use varve_settings::certs_dir::Implied;
-use varve_settings::file::settings;
+use varve_settings::file::as_flags;
 use varve_settings::flags::declaration;
 use varve_settings::syntax::Kind;
 use varve_state::directory::shell;
@@ -17,69 +13,30 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
     if implied.is_empty() && config.join.is_none() {
         return;
     }
-    for warning in warnings {
-        // etcd ignores flags when it has a file.
-        if let Warning::FromFile { path, .. } = warning {
-            return match yaml_lines(path, implied) {
-                Ok(lines) if lines.is_empty() => {}
-                Ok(lines) => report.note_with_lines(
-                    "for etcd, append these lines to the configuration file:",
-                    lines,
-                ),
-                Err(error) => report.warning(format!(
-                    "failed to derive etcd's settings from {path}: {error}"
-                )),
-            };
+    let file = warnings.iter().find_map(|warning| match warning {
+        Warning::FromFile { path, .. } => Some(path),
+        _ => None,
+    });
+    // Not keys, because older releases silently ignore some of the TLS settings in a file.
+    let args = match file.map(|path| as_flags(path)) {
+        None => args.to_vec(),
+        Some(Err(error)) => return report.warning(error),
+        Some(Ok((flags, other_keys))) => {
+            report.note("start etcd without the configuration file and without ETCD_* variables");
+            for key in other_keys {
+                report.warning(format!(
+                    "the flags omit the file's key {key}, because it has no known flag"
+                ));
+            }
+            flags
         }
-    }
+    };
     let implied = implied
         .iter()
         .map(|(flag, value)| format!("--{flag}={value}"));
-    let words = redact(without_own_flags(args).into_iter().chain(implied));
+    let words = redact(without_own_flags(&args).into_iter().chain(implied));
     let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
     report.note(format!("equivalent etcd flags: {}", words.join(" ")));
-}
-
-/// The implied settings as YAML. A repeated block replaces the earlier one, so each block includes the file's own keys.
-fn yaml_lines(path: &str, implied: &Implied) -> Result<Vec<String>, String> {
-    let text = std::fs::read_to_string(path).map_err(|error| error.to_string())?;
-    let own = settings::read(&text)?.known;
-    let own = own.iter().map(|it| (it.flag, &it.value, false));
-    // By block, where the top level has an empty name, and then by key.
-    let mut blocks = BTreeMap::<&str, (bool, BTreeMap<&str, String>)>::new();
-    for (flag, value, is_implied) in
-        own.chain(implied.iter().map(|(flag, value)| (*flag, value, true)))
-    {
-        let Some((kind, key)) =
-            declaration(flag).and_then(|it| Some((it.kind, it.key.as_deref()?)))
-        else {
-            continue;
-        };
-        let (block, key) = key.split_once('.').unwrap_or(("", key));
-        if is_implied || !block.is_empty() {
-            let value = match kind {
-                Kind::Bool => value.clone(),
-                Kind::Texts => json!(value.split_terminator(',').collect::<Vec<_>>()).to_string(),
-                _ => json!(value).to_string(),
-            };
-            let (has_implied, keys) = blocks.entry(block).or_default();
-            *has_implied |= is_implied;
-            keys.insert(key, value);
-        }
-    }
-    let mut lines = Vec::new();
-    for (block, (_, keys)) in blocks
-        .into_iter()
-        .filter(|(_, (has_implied, _))| *has_implied)
-    {
-        let indent = if block.is_empty() { "" } else { "  " };
-        lines.extend((!block.is_empty()).then(|| format!("{block}:")));
-        lines.extend(
-            keys.iter()
-                .map(|(key, value)| format!("{indent}{key}: {value}")),
-        );
-    }
-    Ok(lines)
 }
 
 /// Keeps the spelling of etcd's flags, because older releases do not know their current names.

@@ -276,27 +276,26 @@ fn etcd_takes_over_with_the_flags_that_preflight_prints() {
 
 #[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
-fn etcd_takes_over_with_the_file_keys_that_preflight_prints() {
+fn etcd_takes_over_from_a_configuration_file() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let ([mut varve, _b, _c], [a, b, _], cluster) = cluster(&pki);
-    let own = format!(
-        "name: a\ndata-dir: a.data\ncerts-dir: tls\nadvertise-host: {a}:{CLIENT_PORT}\ninitial-cluster: {cluster}\n\
-         client-transport-security:\n  trusted-ca-file: tls/ca.crt\n"
+    let file = format!(
+        r#"{{"name": "a", "data-dir": "a.data", "certs-dir": "tls", "advertise-host": "{a}:{CLIENT_PORT}",
+            "initial-cluster": "{cluster}", "client-transport-security": {{"trusted-ca-file": "tls/ca.crt"}}}}"#
     );
-    fs::write(pki.path("file"), &own).unwrap();
+    fs::write(pki.path("file"), file).unwrap();
     let report = run_preflight(&pki, "--offline --config-file=file");
-    let (_, printed) = report.split_once("to the configuration file:\n").unwrap();
-    let (printed, _) = printed.split_once("\n\n").unwrap();
-    fs::write(pki.path("file"), own + printed).unwrap();
+    let (_, printed) = report.split_once("equivalent etcd flags: ").unwrap();
+    let flags = printed.lines().next().unwrap().replace('\'', "");
     varve.stop(TIMEOUT).unwrap();
-    let _etcd = pki.spawn(&required_path("VARVE_ETCD37"), "etcd", "--config-file=file");
+    let _etcd = pki.spawn(&required_path("VARVE_ETCD37"), "etcd", &flags);
     wait_for("a write", || pki.dir_ctl(a, "put other 1").ok());
     assert_eq!(pki.dir_ctl(b, "get other").unwrap(), "other\n1\n");
     pki.assert_mtls(a);
 }
 
 #[test]
-fn preflight_prints_quoted_flags_or_file_keys() {
+fn preflight_prints_quoted_flags_also_for_a_file() {
     let pki = Pki::new();
     pki.certs("create tls --member a=127.0.0.1");
     let own = "--offline --certs-dir tls -advertise-host 127.0.0.1:7";
@@ -305,12 +304,17 @@ fn preflight_prints_quoted_flags_or_file_keys() {
     assert!(report.contains(expected), "{report}");
     fs::write(
         pki.path("file"),
-        "certs-dir: tls\nadvertise-host: 127.0.0.1",
+        "certs-dir: tls\nadvertise-host: 127.0.0.1\nsnapshot-count: 7\nfuture: 1",
     )
     .unwrap();
     let report = run_preflight(&pki, "--offline --config-file=file");
-    let expected = "\nname: \"a\"\nclient-transport-security:\n  cert-file: \"tls/a.crt\"\n";
-    assert!(report.contains(expected), "{report}");
+    for part in [
+        "flags: --snapshot-count=7 --listen-client-urls=",
+        " --name=a --cert-file=tls/a.crt ",
+        "omit the file's key future",
+    ] {
+        assert!(report.contains(part), "{report}");
+    }
 }
 
 #[test]
