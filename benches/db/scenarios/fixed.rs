@@ -134,7 +134,8 @@ pub(super) fn engines(settings: &Settings) -> Vec<Scenario> {
     // The last step checks the data.
     let last = random.steps.len() - 1;
     random.steps.splice(last..last, [
-        row("overwrite", "Then durable batches of 1,000 overwrites", Fresh(run::overwrite_batches)).work(n / 2).per_key().show(&[Cpu]),
+        row("overwrite", "Then durable batches of 1,000 overwrites", Fresh(run::overwrite_batches))
+            .work((n / 2).next_multiple_of(keys.min(1000))).per_key().show(&[Cpu]),
         row("range", "Then a range of 10", Warm(run::range)).work(n * 3 / 20),
     ]);
     vec![
