@@ -20,7 +20,7 @@ const MIN_STEP_MS: u64 = 1000;
 const META_SAMPLES: &str = "varveRetention";
 
 /// The database had reached `revision` by `time_ms`. That stays true whichever program writes to it later.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct Sample {
     time_ms: u64,
     revision: i64,
@@ -37,6 +37,8 @@ pub(super) struct Retention {
     stored: Option<Sample>,
     /// The last result of [`now_ms`](Self::now_ms), and the steady time then.
     last_read_ms: Option<(u64, u64)>,
+    /// The wall time has been wrong. The next session may then resume at the newest sample, so idle time is sampled too.
+    has_seen_wrong_clock: bool,
 }
 
 impl Retention {
@@ -91,6 +93,7 @@ impl Retention {
                 then_ms.saturating_add(steady_ms.saturating_sub(steady_then_ms))
             }
         };
+        self.has_seen_wrong_clock |= wall_ms.abs_diff(now_ms) >= MIN_STEP_MS;
         let step_ms = wall_ms.saturating_sub(now_ms);
         if step_ms >= MIN_STEP_MS {
             // The clock was set forward. The samples keep their ages, also for the next session.
@@ -106,7 +109,11 @@ impl Retention {
     fn record(&mut self, time_ms: u64, revision: i64, spacing_ms: u64) {
         let mut newest = self.samples.iter().rev();
         let (last, previous) = (newest.next(), newest.next());
-        if last.is_some_and(|last| last.revision >= revision) {
+        let is_news = |last: &Sample| {
+            let has_aged = self.has_seen_wrong_clock && last.time_ms < time_ms;
+            last.revision < revision || (last.revision == revision && has_aged)
+        };
+        if !last.is_none_or(is_news) {
             return;
         }
         if previous.is_some_and(|previous| time_ms - previous.time_ms <= spacing_ms) {
@@ -134,8 +141,9 @@ impl Retention {
     }
 
     fn unstored(&self) -> Option<&Sample> {
-        let is_new = |newest: &&Sample| self.stored.is_none_or(|it| it.revision != newest.revision);
-        self.samples.back().filter(is_new)
+        self.samples
+            .back()
+            .filter(|newest| self.stored != Some(**newest))
     }
 }
 
@@ -150,6 +158,6 @@ fn decode(value: &[u8], current_revision: i64) -> Option<VecDeque<Sample>> {
         (revision <= current_revision).then_some(Sample { time_ms, revision })
     };
     let samples: Vec<_> = samples.iter().map(sample).collect::<Option<_>>()?;
-    let ascends = samples.is_sorted_by(|a, b| a.time_ms <= b.time_ms && a.revision < b.revision);
+    let ascends = samples.is_sorted_by(|a, b| a.time_ms <= b.time_ms && a.revision <= b.revision);
     ascends.then(|| samples.into())
 }

@@ -189,15 +189,35 @@ fn history_ages_by_the_time_that_passes_however_the_clock_is_set() {
         clock.offset_ms.store(date_ms, Ordering::SeqCst);
         clock.steady.advance_ms(HOUR_MS);
         db.run_maintenance().unwrap();
-        // Reopening after a clock that was ahead loses the time since the last write.
         let kept = revision - db.oldest_revision().unwrap();
-        assert!(
-            (2.min(hour + 1)..=3).contains(&kept),
-            "{kept} in hour {hour}"
-        );
+        assert_eq!(kept, 2.min(hour + 1), "hour {hour}");
         if hour % 10 == 9 {
             db.close().unwrap();
             db = options.clone().open(PATH).unwrap();
         }
+    }
+}
+
+#[test]
+fn open_time_counts_on_a_device_that_boots_without_the_date() {
+    for learns_date in [false, true] {
+        let (fixture, mut kept) = (Fixture::new(EngineKind::Btree), 0);
+        for boot in 1..=8 {
+            let clock = Arc::new(Settable::default());
+            let options = fixture.options().retain_for(Duration::from_hours(3));
+            let db = options.clock(clock.clone()).open(PATH).unwrap();
+            let revision = db.put("key", "").unwrap();
+            db.run_maintenance().unwrap();
+            let date_ms = if learns_date || boot == 1 {
+                boot * 1000 * HOUR_MS
+            } else {
+                0
+            };
+            clock.offset_ms.store(date_ms, Ordering::SeqCst);
+            clock.steady.advance_ms(HOUR_MS);
+            db.run_maintenance().unwrap();
+            kept = revision - db.oldest_revision().unwrap();
+        }
+        assert_eq!(kept, 2, "{learns_date}");
     }
 }
