@@ -59,14 +59,13 @@ pub fn as_flags(path: &str) -> Result<(Vec<String>, Vec<String>), ConfigError> {
     let table = argv::table(&Flags::command());
     let (mut flags, mut other_keys) = (Vec::new(), read.unknown);
     for Setting { key, flag, value } in read.known {
-        if is_unset(
-            flag,
-            &value,
-            table.get(flag).is_some_and(|known| known.keeps),
-        ) {
+        // etcd reads an empty list flag as one empty item, and each release lacks some flags that a file may leave off.
+        let is_default = declaration(flag).is_some_and(|it| it.default == Some(&value));
+        let is_off = is_default && (value == "false" || known::is_removed(flag));
+        if is_unset(flag, &value, true) || is_off || known::unsupported(flag).is_some() {
             continue;
         }
-        if table.contains_key(flag) || known::unsupported(flag).is_some() {
+        if table.contains_key(flag) {
             flags.push(format!("--{flag}={value}"));
         } else {
             other_keys.push(key);

@@ -25,7 +25,8 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
             report.note("start etcd without the configuration file and without ETCD_* variables");
             for key in other_keys {
                 report.warning(format!(
-                    "the flags omit the file's key {key}, because it has no known flag"
+                    "the flags omit the file's key {key}, which has no flag, so etcd would not apply it; if it \
+                     restricts access, give etcd a file with these settings instead"
                 ));
             }
             flags
@@ -34,7 +35,16 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
     let implied = implied
         .iter()
         .map(|(flag, value)| format!("--{flag}={value}"));
-    let words = redact(without_own_flags(&args).into_iter().chain(implied));
+    let flags: Vec<_> = without_own_flags(&args)
+        .into_iter()
+        .chain(implied)
+        .collect();
+    let words = redact(flags.iter().cloned());
+    if words != flags {
+        report.warning(
+            "what looks like a password is shown as xxxxx; restore it before you use the flags",
+        );
+    }
     let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
     report.note(format!("equivalent etcd flags: {}", words.join(" ")));
 }

@@ -304,7 +304,8 @@ fn preflight_prints_quoted_flags_also_for_a_file() {
     assert!(report.contains(expected), "{report}");
     fs::write(
         pki.path("file"),
-        "certs-dir: tls\nadvertise-host: 127.0.0.1\nsnapshot-count: 7\nfuture: 1",
+        "certs-dir: tls\nadvertise-host: 127.0.0.1\nsnapshot-count: 7\nfuture: 1\n\
+         cors: ''\ncipher-suites: []\nproxy: 'off'\nenable-pprof: false",
     )
     .unwrap();
     let report = run_preflight(&pki, "--offline --config-file=file");
