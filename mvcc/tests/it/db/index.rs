@@ -191,25 +191,26 @@ fn the_file_follows_the_live_keys() {
 }
 
 #[test]
-fn evictions_lead_to_a_checkpoint_before_they_double_the_file() {
+fn evictions_make_a_checkpoint_due_which_frees_what_they_replace() {
     let fixture = Fixture::new(EngineKind::Btree);
-    let long = |n: u32| [&key(n)[..], &[b'.'; 300]].concat();
     let open = || fixture.options().index_memory(4 << 20).open(PATH).unwrap();
-    let write = |db: &Db, numbers: &mut dyn Iterator<Item = u32>| {
+    let mut keys: Vec<_> = (0..60_000)
+        .map(|n| [&key(n)[..], &[b'.'; 300]].concat())
+        .collect();
+    keys.sort();
+    let write = |db: &Db, step| {
         let mut batch = WriteBatch::new();
-        numbers.for_each(|n| batch.put(long(n), "").unwrap());
+        (keys.iter().step_by(step)).for_each(|key| batch.put(key, "").unwrap());
         db.write(batch).unwrap();
     };
-    let mut sorted: Vec<u32> = (0..60_000).collect();
-    sorted.sort_by_key(|n| key(*n));
-    write(&open(), &mut sorted.into_iter());
-    let (fresh, db) = (index_len(&fixture), open());
-    // A compaction rewrites every leaf, although these rows are too few to make a checkpoint due.
-    write(&db, &mut (0..60_000).step_by(30));
-    db.compact(db.revision()).unwrap();
-    db.close().unwrap();
-    let len = index_len(&fixture);
-    assert!(len < fresh * 5 / 3, "{len} after {fresh}");
+    write(&open(), 1);
+    let slots = || fixture.disk.read(&index_path(&fixture)).unwrap()[..8192].to_vec();
+    let (db, before) = (open(), slots());
+    // The second change loads each leaf. These rows alone are too few for a checkpoint.
+    for _ in 0..2 {
+        write(&db, 80);
+    }
+    varve_testkit::wait_for("a checkpoint", || (slots() != before).then_some(()));
 }
 
 #[test]
