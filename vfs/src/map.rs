@@ -7,7 +7,7 @@
 //!
 //! # Invariants
 //! The type cannot hold these two; every engine that makes maps does, and docs/UNSAFE.md says how.
-//! 1. While a map lives, the file is locked exclusively, or its writer keeps the pinned ranges. Nobody else shortens it.
+//! 1. While a map lives, the file is locked exclusively, or its writer honors the pin. No other process truncates a range in use.
 //! 2. Callers ask only for ranges that are inside the file, and that nobody writes to while a slice of them lives.
 #![expect(
     unsafe_code,

@@ -124,7 +124,7 @@ impl ScatteredFile {
         self.file.read_exact_at(buf, offset)
     }
 
-    /// Extends the map to the file's length. It waits for no reader, because a later read can do the same.
+    /// Extends the map to the file's length. On contention or an error, the caller reads with a system call instead.
     fn follow_length(&self) -> Option<()> {
         let state = self.maps.0.try_write().ok();
         let mut state = state.filter(|state| state.truncations == 0)?;
