@@ -1,7 +1,7 @@
 # Two images that contain only Varve's binaries. packaging/release writes their file systems.
 #
-#   docker build -f packaging/Dockerfile -t varve:0.4.0 .                       non-root
-#   docker build -f packaging/Dockerfile --target etcd -t varve:0.4.0-etcd .    drop-in replacement for etcd's image
+#   docker build -f packaging/Dockerfile -t varve:0.5.0 .                       non-root
+#   docker build -f packaging/Dockerfile --target etcd -t varve:0.5.0-etcd .    drop-in replacement for etcd's image
 
 FROM rust:1.95-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3

@@ -21,7 +21,7 @@ spec:
       type: RuntimeDefault
   containers:
     - name: etcd
-      image: varve:0.4.0
+      image: varve:0.5.0
       args:
         - --name=NODE_NAME
         - --data-dir=/var/lib/etcd
