@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
 
+use crossbeam_utils::CachePadded;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use varve_backend::Backend;
 
@@ -32,7 +33,7 @@ pub(crate) struct Core {
     pub writer: Mutex<Writer>,
     /// Held for the copy of a pointer.
     latest: RwLock<Latest>,
-    standing: Standing,
+    standing: CachePadded<Standing>,
     /// The readers since the last publication, up to about [`FREQUENT_READERS`].
     asked: AtomicUsize,
     /// The readers that have found no picture, and are waiting for one.
@@ -62,7 +63,6 @@ struct Latest {
 /// Set before what they announce happens below: rows are deleted, or the content is replaced. A reader who
 /// has seen that in a view of the backend (which it took under a lock) also sees these.
 #[derive(Debug)]
-#[repr(align(128))]
 struct Standing {
     compacted: AtomicI64,
     epoch: AtomicU64,
@@ -119,16 +119,12 @@ pub(crate) struct Counters {
     pub puts: AtomicU64,
     pub put_bytes: AtomicU64,
     pub deletes: AtomicU64,
-    pub ranges: Apart<AtomicU64>,
+    /// Padded, because readers update it while the writer updates the others.
+    pub ranges: CachePadded<AtomicU64>,
     pub multi_txns: AtomicU64,
     pub compacted_rows: AtomicU64,
     pub compactions: AtomicU64,
 }
-
-/// A value that shares its cache lines with no other: readers count while the writer does.
-#[derive(Debug, Default)]
-#[repr(align(128))]
-pub(crate) struct Apart<T>(pub T);
 
 impl Counters {
     pub(crate) fn add(counter: &AtomicU64, n: u64) {
@@ -179,7 +175,7 @@ impl Core {
                 Arc::clone(&signal),
             ),
             backend,
-            standing: Standing::of(&latest),
+            standing: CachePadded::new(Standing::of(&latest)),
             latest: RwLock::new(latest),
             asked: AtomicUsize::new(0),
             blocked_readers: AtomicUsize::new(0),

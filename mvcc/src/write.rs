@@ -167,7 +167,7 @@ impl<'a> WriteTxn<'a> {
     }
 
     fn query<T>(&self, ask: impl FnOnce(Query<'_>) -> T) -> T {
-        Counters::add(&self.core.counters.ranges.0, 1);
+        Counters::add(&self.core.counters.ranges, 1);
         let changed = i64::from(self.written > 0);
         ask(Query {
             index: &self.writer.index.view(),

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use crossbeam_utils::CachePadded;
 use parking_lot::RwLock;
 
 use crate::ordered::{OrderedMap, prefix};
@@ -33,12 +34,11 @@ pub(super) struct Layer {
 /// layer: it learns that here, from a line that is hardly ever written, and leaves the lock, which the
 /// writer takes with every operation, alone.
 #[derive(Debug)]
-#[repr(align(128))]
-struct Floor(AtomicU64);
+struct Floor(CachePadded<AtomicU64>);
 
 impl Default for Floor {
     fn default() -> Self {
-        Self(AtomicU64::new(u64::MAX))
+        Self(CachePadded::new(AtomicU64::new(u64::MAX)))
     }
 }
 

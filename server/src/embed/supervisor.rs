@@ -1,7 +1,7 @@
 //! The thread that runs an embedded member, and the state that it shares with the handles.
-use std::sync::mpsc;
 use std::thread::JoinHandle;
 
+use crossbeam_channel::{Receiver, Sender, unbounded};
 use tokio::sync::{oneshot, watch};
 use varve_state::StartError;
 
@@ -26,7 +26,7 @@ pub(super) struct MemberThread {
     pub(super) phase: watch::Receiver<Phase>,
     start: Option<oneshot::Sender<Settings>>,
     /// Receives the member ID once the WAL is replayed.
-    started: parking_lot::Mutex<mpsc::Receiver<u64>>,
+    started: Receiver<u64>,
     stop: watch::Sender<bool>,
     thread: Option<JoinHandle<Result<(), StartError>>>,
 }
@@ -40,9 +40,9 @@ impl std::fmt::Debug for MemberThread {
 impl MemberThread {
     /// Binds the listeners on a new thread. Returns the configuration with their ports.
     pub(super) fn bind(mut config: Config) -> Result<(Self, Config), StartError> {
-        let (report_bound, bound) = mpsc::channel();
+        let (report_bound, bound) = unbounded();
         let (start, settings) = oneshot::channel::<Settings>();
-        let (report_started, started) = mpsc::channel();
+        let (report_started, started) = unbounded();
         let (stop, stop_requested) = watch::channel(false);
         let (report_phase, phase) = watch::channel(Phase::Starting);
         let supervisor = Embedded {
@@ -75,7 +75,7 @@ impl MemberThread {
         let mut this = Self {
             phase,
             start: Some(start),
-            started: started.into(),
+            started,
             stop,
             thread: Some(thread),
         };
@@ -95,7 +95,7 @@ impl MemberThread {
 
     /// Returns the member ID once the WAL is replayed.
     pub(super) fn wait_started(&mut self) -> Result<u64, StartError> {
-        self.started.get_mut().recv().map_err(|_| self.failure())
+        self.started.recv().map_err(|_| self.failure())
     }
 
     /// Stops the member and returns the error that it failed with, if any.
@@ -126,7 +126,7 @@ impl Drop for MemberThread {
 
 struct Embedded {
     phase: watch::Sender<Phase>,
-    started: mpsc::Sender<u64>,
+    started: Sender<u64>,
     stop_requested: watch::Receiver<bool>,
     has_random_peer_port: bool,
 }

@@ -1,18 +1,18 @@
 //! The thread that prepares segments.
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{Builder, JoinHandle};
 use std::time::Instant;
 
+use crossbeam_channel::{Receiver, Sender, bounded};
 use varve_vfs::{File, IoBudget};
 
 use super::{Demand, FILL_CHUNK, Job, Prepared};
 
 #[derive(Debug)]
 pub(super) struct Worker {
-    ready: Mutex<Receiver<io::Result<Prepared>>>,
+    ready: Receiver<io::Result<Prepared>>,
     demand: Arc<Demand>,
     thread: JoinHandle<()>,
 }
@@ -20,14 +20,14 @@ pub(super) struct Worker {
 impl Worker {
     pub(super) fn start(job: Job) -> io::Result<Self> {
         // Capacity 0: one segment is ready, in the hands of the thread, none waits in the channel.
-        let (hand_over, ready) = sync_channel(0);
+        let (hand_over, ready) = bounded(0);
         let demand = Arc::new(Demand::default());
         let of_thread = Arc::clone(&demand);
         let thread = Builder::new()
             .name("wal-pipeline".to_owned())
             .spawn(move || run(&job, &hand_over, &of_thread))?;
         Ok(Self {
-            ready: Mutex::new(ready),
+            ready,
             demand,
             thread,
         })
@@ -44,8 +44,7 @@ impl Worker {
         self.demand.due_bytes.store(0, Ordering::Relaxed);
         self.demand.asked.fetch_add(1, Ordering::Release);
         self.thread.thread().unpark();
-        let ready = self.ready.lock().unwrap_or_else(PoisonError::into_inner);
-        ready.recv().ok()
+        self.ready.recv().ok()
     }
 
     pub(super) fn stop(self) {
@@ -58,7 +57,7 @@ impl Worker {
 }
 
 /// Prepares segments until the appender is gone, then removes the one nobody took.
-fn run(job: &Job, hand_over: &SyncSender<io::Result<Prepared>>, demand: &Demand) {
+fn run(job: &Job, hand_over: &Sender<io::Result<Prepared>>, demand: &Demand) {
     for given in 0.. {
         let number = usize::from(given % 2 == 1);
         let prepared = job.create(number).and_then(|prepared| {
