@@ -1,15 +1,6 @@
 #![doc = include_str!("../README.md")]
 //!
-//! # Invariants
-//!
-//! Start with [`Db`]. These invariants describe [`Store`], which leaves Raft, request validation and authentication to its caller.
-//!
-//! 1. Rows match etcd's byte for byte. Each revision stores the encoded `mvccpb.KeyValue` that responses and events carry,
-//!    and reads return it without re-encoding. [`Pair`] and [`Event`] decode it.
-//! 2. One write transaction runs at a time, and [`WriteTxn::end`] publishes it to readers and watchers atomically.
-//! 3. A [`ReadView`] shows one revision, regardless of later writes and compactions.
-//! 4. The backend commits complete transactions in order, so a crash leaves a prefix of them. [`WriteTxn::end_durable`] waits
-//!    for the commit. A replicated server instead replays its Raft log after the index recorded by [`WriteTxn::set_applied`].
+//! Start with [`Db`]. The module [`store`] has the layer under it.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
 
@@ -45,7 +36,7 @@ pub mod seeded;
 mod signal;
 mod stats;
 mod status;
-mod store;
+pub mod store;
 mod usage;
 mod varint;
 mod watch;
@@ -55,7 +46,6 @@ pub use bytes::Bytes;
 #[doc(hidden)]
 pub use checkpoint::inspect::{IndexReport, IndexStatus, inspect_index};
 pub use clock::{Clock, ManualClock, SystemClock};
-pub use compare::{Comparison, KeyField};
 #[cfg(feature = "serde")]
 pub use db::Cbor;
 #[doc(hidden)]
@@ -67,25 +57,22 @@ pub use db::{
 };
 pub use engine_kind::EngineKind;
 pub use error::{Error, Result};
-pub use hash::{HashKv, hash_snapshot};
-pub use lease::{
-    Lease, LeaseCheckpoint, LeaseCounts, LeaseHandover, LeaseInfo, Lessor, MAX_LEASE_TTL_SECONDS,
-};
 #[doc(hidden)]
 pub use measure::{IndexAlone, IndexSnapshot};
-pub use options::{CompactionStep, Durability, Publish, StoreOptions, WatchLimits};
+pub use options::Durability;
 pub use pair::{Event, Pair};
-pub use range::{Located, RangeOptions, RangeResult, SortOrder, SortTarget, prefix_end};
-pub use read::ReadView;
-pub use revision::{Revision, RowKey};
-pub use stats::Stats;
-pub use store::{Store, StoreExport};
-pub use usage::{RangeSize, StoredVersion};
-pub use varve_backend::Stamp;
-pub use watch::{
-    ALL_WATCHERS, WatchError, WatchItem, WatchMonitor, WatchOptions, WatchStream, WatcherProgress,
+pub use revision::Revision;
+pub use watch::WatchOptions;
+
+// The released paths of these items. `.ci/run api` sets `api_check`, so that it still sees them.
+#[cfg_attr(not(api_check), doc(hidden))]
+pub use store::{
+    ALL_WATCHERS, CompactionStep, Comparison, HashKv, KeyField, Lease, LeaseCheckpoint,
+    LeaseCounts, LeaseHandover, LeaseInfo, Lessor, Located, MAX_LEASE_TTL_SECONDS, Publish,
+    RangeOptions, RangeResult, RangeSize, ReadView, RowKey, SortOrder, SortTarget, Stamp, Stats,
+    Store, StoreExport, StoreOptions, StoredVersion, WatchError, WatchItem, WatchLimits,
+    WatchMonitor, WatchStream, WatcherProgress, WriteTxn, hash_snapshot, prefix_end,
 };
-pub use write::WriteTxn;
 
 pub use varve_backend as backend;
 #[cfg(feature = "btree")]

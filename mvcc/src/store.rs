@@ -1,4 +1,15 @@
-//! The store as its users hold it.
+//! [`Store`], the layer under [`Db`](crate::Db), for replicated state machines such as Varve's server.
+//!
+//! It leaves Raft, request validation and authentication to its caller.
+//!
+//! # Invariants
+//!
+//! 1. Rows match etcd's byte for byte. Each revision stores the encoded `mvccpb.KeyValue` that responses and events carry,
+//!    and reads return it without re-encoding. [`Pair`](crate::Pair) and [`Event`](crate::Event) decode it.
+//! 2. One write transaction runs at a time, and [`WriteTxn::end`] publishes it to readers and watchers atomically.
+//! 3. A [`ReadView`] shows one revision, regardless of later writes and compactions.
+//! 4. The backend commits complete transactions in order, so a crash leaves a prefix of them. [`WriteTxn::end_durable`] waits
+//!    for the commit. A replicated server instead replays its Raft log after the index recorded by [`WriteTxn::set_applied`].
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,15 +24,27 @@ use crate::checkpoint::state::Role;
 use crate::compact;
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
-use crate::hash::{self, HashKv};
-use crate::lease::Lessor;
-use crate::options::StoreOptions;
-use crate::read::ReadView;
+use crate::hash;
 use crate::restore::{Restored, reject_leftover_log, restore};
 use crate::schema;
-use crate::stats::Stats;
-use crate::watch::WatchStream;
-use crate::write::WriteTxn;
+
+pub use varve_backend::Stamp;
+
+pub use crate::compare::{Comparison, KeyField};
+pub use crate::hash::{HashKv, hash_snapshot};
+pub use crate::lease::{
+    Lease, LeaseCheckpoint, LeaseCounts, LeaseHandover, LeaseInfo, Lessor, MAX_LEASE_TTL_SECONDS,
+};
+pub use crate::options::{CompactionStep, Publish, StoreOptions, WatchLimits};
+pub use crate::range::{Located, RangeOptions, RangeResult, SortOrder, SortTarget, prefix_end};
+pub use crate::read::ReadView;
+pub use crate::revision::RowKey;
+pub use crate::stats::Stats;
+pub use crate::usage::{RangeSize, StoredVersion};
+pub use crate::watch::{
+    ALL_WATCHERS, WatchError, WatchItem, WatchMonitor, WatchStream, WatcherProgress,
+};
+pub use crate::write::WriteTxn;
 
 /// A multi-version store over a backend. Clones share one store.
 ///
@@ -30,7 +53,7 @@ use crate::write::WriteTxn;
 /// ```
 /// use std::sync::Arc;
 /// use varve_mvcc::backend::MemoryEngine;
-/// use varve_mvcc::Store;
+/// use varve_mvcc::store::Store;
 ///
 /// let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// let mut txn = store.write();
@@ -195,7 +218,7 @@ impl Store {
     /// Returns a snapshot of the current revision. Scanning it is lock-free and does not block
     /// writers.
     pub fn read(&self) -> ReadView {
-        Counters::add(&self.core().counters.ranges.0, 1);
+        Counters::add(&self.core().counters.ranges, 1);
         self.core().read_view()
     }
 
@@ -207,7 +230,7 @@ impl Store {
 
     /// Brings the rows of these ranges into the page cache, several at a time. The later read reports any error.
     #[doc(hidden)]
-    pub fn prefetch(&self, ranges: &[crate::range::RangeOptions]) {
+    pub fn prefetch(&self, ranges: &[RangeOptions]) {
         if !ranges.is_empty() {
             let view = self.core().read_view();
             let located = ranges.iter().filter_map(|range| view.locate(range).ok());

@@ -50,12 +50,6 @@ pub use error::{Error, RequestError, Result, is_log_loss, lost_index};
 pub use event::Done;
 pub use log_store::LogStore;
 pub use node::{Ender, Node};
-pub use peer::{
-    AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download, Frame,
-    HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody, PeerClient,
-    PeerConfig, PeerError, PeerFigures, PeerHost, PeerListener, PeerTimings, PeerUrl, Peers,
-    ReceiveError, Scheme, encode_message,
-};
 pub use progress::{ClusterProgress, MemberProgress};
 pub use replica::{
     LeaderWatcher, Leadership, Replica, ReplicaConfig, ReplicaError, ReplicatedState,
@@ -70,6 +64,24 @@ pub use stepper::{Role, Stepper};
 pub use turns::work_before_sleep;
 #[expect(deprecated, reason = "re-exported for compatibility")]
 pub use turns::write_before_sleep;
+
+/// etcd's peer protocol: [`Peers`], which is a [`Transport`] for [`Node`], and its codecs and metrics.
+pub mod transport {
+    pub use crate::peer::{
+        AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download,
+        Frame, HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody,
+        PeerClient, PeerConfig, PeerError, PeerFigures, PeerHost, PeerListener, PeerTimings,
+        PeerUrl, Peers, ReceiveError, Scheme, encode_message,
+    };
+}
+// The released paths of these items. `.ci/run api` sets `api_check`, so that it still sees them.
+#[cfg_attr(not(api_check), doc(hidden))]
+pub use transport::{
+    AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download, Frame,
+    HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody, PeerClient,
+    PeerConfig, PeerError, PeerFigures, PeerHost, PeerListener, PeerTimings, PeerUrl, Peers,
+    ReceiveError, Scheme, encode_message,
+};
 
 pub use http;
 pub use http_body;

@@ -6,11 +6,13 @@
 //! |---|---|
 //! | [`ServerBuilder`], [`Server`] | Configure, start and stop members |
 //! | [`BoundServer`] | Reserve a member's ports before adding it to a cluster |
+//! | [`Config`], [`Url`] | The settings that a member runs with |
 //! | [`StartError`] | Why a member failed to start, or stopped |
 //! | [`client`] | The client and the protobuf messages |
 //! | [`EngineKind`], [`backend`] | Select or implement a storage engine |
+//! | [`allow_mincore`] | Speed up cold reads, unless a system call filter forbids it |
 //!
-//! The other exports mainly serve the `varve` binary.
+//! The modules [`advanced`], [`commands`] and [`rpc`] mainly serve the `varve` binary.
 //!
 //! # Invariants
 //!
@@ -57,32 +59,51 @@ pub mod fuzzing {
     pub use varve_state::auth::fuzzing::token;
 }
 
-pub use config::{
-    Access, ArchiveConfig, AuthConfig, AutoCompaction, CompatVersion, Config, ConfigError,
-    ConsoleMode, CorruptionChecks, Discovery, EngineKind, Environment, FreelistKind,
-    HttpProxyConfig, InitialCluster, JwtConfig, LeaseCheckpoints, LogFormat, LogLevel, LogOutput,
-    LogRotation, MetricsLevel, Parsed, ProxyMode, Run, Scheme, TokenKind, TracingConfig, Url,
-    Warning,
-};
+pub use config::{Config, EngineKind, Url};
 pub use embed::{BoundServer, Server, ServerBuilder};
-pub use notify::notify;
-pub use observe::logging::init as init_logging;
-pub use run::{repair_is_scheduled, restart_may_help, run};
-pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
 /// The storage engine traits for [`ServerBuilder::custom_engine`].
 pub use varve_backend as backend;
 /// The client that [`Server::client`] returns.
 pub use varve_client as client;
-pub use varve_rpc::dns::client_urls;
-pub use varve_state::{
-    Changes, Identity, MemberPlace, Reached, Recovered, ReplayError, RestoreOptions, Rewind,
-    StartError, create, restore_archive, rewind, trial_restore,
-};
+pub use varve_state::StartError;
 #[doc(hidden)]
 pub use varve_telemetry::logging::fatal_line_as;
-pub use varve_telemetry::logging::{FATAL, LogGuard, fatal_line};
-pub use varve_telemetry::profile::heap;
 pub use varve_vfs::allow_mincore;
+
+/// What the `varve` binary and the tools are built from: configuration, logging, archives and restores.
+///
+/// To embed a member, [`ServerBuilder`] is enough.
+pub mod advanced {
+    pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
+    pub use varve_rpc::dns::client_urls;
+    pub use varve_state::{
+        Changes, Identity, MemberPlace, Reached, Recovered, ReplayError, RestoreOptions, Rewind,
+        create, restore_archive, rewind, trial_restore,
+    };
+    pub use varve_telemetry::logging::{FATAL, LogGuard, fatal_line};
+    pub use varve_telemetry::profile::heap;
+
+    pub use crate::config::{
+        Access, ArchiveConfig, AuthConfig, AutoCompaction, CompatVersion, ConfigError, ConsoleMode,
+        CorruptionChecks, Discovery, Environment, FreelistKind, HttpProxyConfig, InitialCluster,
+        JwtConfig, LeaseCheckpoints, LogFormat, LogLevel, LogOutput, LogRotation, MetricsLevel,
+        Parsed, ProxyMode, Run, Scheme, TokenKind, TracingConfig, Warning,
+    };
+    pub use crate::notify::notify;
+    pub use crate::observe::logging::init as init_logging;
+    pub use crate::run::{repair_is_scheduled, restart_may_help, run};
+}
+// The released paths of these items. `.ci/run api` sets `api_check`, so that it still sees them.
+#[cfg_attr(not(api_check), doc(hidden))]
+pub use advanced::{
+    Access, Archive, ArchiveConfig, ArchiveError, AuthConfig, AutoCompaction, Chain, Changes,
+    CompatVersion, ConfigError, ConsoleMode, CorruptionChecks, Discovery, Environment, FATAL,
+    Frame, FreelistKind, HttpProxyConfig, Identity, InitialCluster, JwtConfig, LeaseCheckpoints,
+    LogFormat, LogGuard, LogLevel, LogOutput, LogRotation, MemberPlace, MetricsLevel, Moment,
+    Parsed, ProxyMode, Reached, Recovered, ReplayError, RestoreOptions, Rewind, Run, Scheme,
+    TokenKind, TracingConfig, Warning, client_urls, create, fatal_line, heap, init_logging, notify,
+    repair_is_scheduled, restart_may_help, restore_archive, rewind, run, trial_restore,
+};
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/src/embedding-the-server.md")]
