@@ -1,6 +1,6 @@
 // Generates src/fields.txt from the sources of Kubernetes' Go types. Run it in the crate's directory:
 //
-//	go run generate/main.go > src/fields.txt
+//	GOTOOLCHAIN=go1.27.3 go run generate/main.go > src/fields.txt
 //
 // src/table.rs describes the output.
 package main
@@ -24,8 +24,8 @@ import (
 	"strings"
 )
 
-// The first is the version of CI's API server. The others add only the kinds and fields that it has removed.
-var versions = []string{"v0.37.2", "v0.34.1", "v0.29.15", "v0.24.17"}
+// Newest first. The others add only the kinds and fields that the first has removed.
+var versions = []string{"v0.38.0", "v0.37.2", "v0.34.1", "v0.29.15", "v0.24.17"}
 
 var modules = []string{"api", "apimachinery", "apiextensions-apiserver", "kube-aggregator"}
 
@@ -287,7 +287,12 @@ func message(qualified string) string {
 func main() {
 	for index, version := range versions {
 		for _, module := range modules {
-			root := download("k8s.io/" + module + "@" + version)
+			source := module
+			// These types moved in 1.38. Under their old names, their versions still merge.
+			if module == "apiextensions-apiserver" && version >= "v0.38" {
+				source = "apiextensions-api"
+			}
+			root := download("k8s.io/" + source + "@" + version)
 			for _, pattern := range []string{"*/v*", "pkg/apis/*/v*", "pkg/types"} {
 				for _, dir := range must(filepath.Glob(filepath.Join(root, pattern))) {
 					loadPackage("k8s.io/"+module+strings.TrimPrefix(dir, root), dir, index > 0)

@@ -12,12 +12,12 @@
 //! Both functions distinguish an encrypted or unreadable object from a value that is not an object. A value may have 10 MiB, also after
 //! decompression, and 128 levels. Protobuf and CBOR may have 524,288 elements.
 //!
-//! Protobuf does not store field names. They come from `src/fields.txt`, which is generated from the Go types of Kubernetes 1.37,
-//! with the kinds and fields that 1.24, 1.29 and 1.34 had in addition. It is derived from Kubernetes, Copyright The Kubernetes
+//! Protobuf does not store field names. They come from `src/fields.txt`, which is generated from the Go types of Kubernetes 1.38,
+//! with the kinds and fields that 1.24, 1.29, 1.34 and 1.37 had in addition. It is derived from Kubernetes, Copyright The Kubernetes
 //! Authors, Apache License 2.0. For a new release, edit `versions` in the generator, and run:
 //!
 //! ```text
-//! go run generate/main.go > src/fields.txt
+//! GOTOOLCHAIN=go1.27.3 go run generate/main.go > src/fields.txt
 //! ```
 #![forbid(unsafe_code)]
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
