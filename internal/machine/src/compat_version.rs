@@ -30,7 +30,7 @@ impl CompatVersion {
             Self::V34 => "3.4.45",
             Self::V35 => "3.5.30",
             Self::V36 => "3.6.17",
-            Self::V37 => "3.7.4",
+            Self::V37 => "3.7.5",
         }
     }
 

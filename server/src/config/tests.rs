@@ -426,7 +426,7 @@ fn help_and_version_are_printed() {
         Parsed::Print(text) => text,
         Parsed::Run(_) => panic!("{arg} started a member"),
     };
-    assert!(print("--version").contains("etcd Version: 3.7.4"));
+    assert!(print("--version").contains("etcd Version: 3.7.5"));
     assert_eq!(print("-V"), print("--version"));
     for arg in ["-h", "--help"] {
         let help = print(arg);

@@ -185,7 +185,7 @@ fn the_version_is_the_declared_one() {
     assert_eq!(get(Fake::default(), "/version"), (200, text.to_owned()));
     let response = ask(&operations(Fake::default(), &[]), Method::GET, "/version");
     assert_eq!(response.headers()["content-type"], "application/json");
-    let text = r#"{"etcdserver":"3.7.4","etcdcluster":"3.5.0","storage":"unknown"}"#;
+    let text = r#"{"etcdserver":"3.7.5","etcdcluster":"3.5.0","storage":"unknown"}"#;
     assert_eq!(response.into_body(), text.as_bytes());
 }
 
