@@ -69,7 +69,7 @@ pub(crate) fn table(command: &Command) -> BTreeMap<String, Known> {
 }
 
 /// The environment variable of a flag.
-pub(crate) fn variable_of(flag: &str) -> String {
+pub fn variable_of(flag: &str) -> String {
     format!("ETCD_{}", flag.to_ascii_uppercase().replace('-', "_"))
 }
 

@@ -31,7 +31,8 @@ pub fn expand(flags: &mut Flags) -> Result<Implied, String> {
     Ok([urls, tls].concat())
 }
 
-fn apply(flags: &mut Flags, implied: &[(&str, String)]) -> Result<(), String> {
+/// Sets the flags.
+pub fn apply(flags: &mut Flags, implied: &[(&str, String)]) -> Result<(), String> {
     implied
         .iter()
         .try_for_each(|(flag, value)| flags.set(flag, value))

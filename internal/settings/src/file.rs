@@ -57,6 +57,7 @@ fn read_text(path: &str) -> Result<String, ConfigError> {
 pub fn as_flags(path: &str) -> Result<(Vec<String>, Vec<String>), ConfigError> {
     let read = settings::read(&read_text(path)?).map_err(ConfigError::Invalid)?;
     let table = argv::table(&Flags::command());
+    let present: BTreeSet<&str> = read.known.iter().map(|setting| setting.flag).collect();
     let (mut flags, mut other_keys) = (Vec::new(), read.unknown);
     for Setting { key, flag, value } in read.known {
         // etcd reads an empty list flag as one empty item, and each release lacks some flags that a file may leave off.
@@ -65,10 +66,13 @@ pub fn as_flags(path: &str) -> Result<(Vec<String>, Vec<String>), ConfigError> {
         if is_unset(flag, &value, true) || is_off || known::unsupported(flag).is_some() {
             continue;
         }
-        if table.contains_key(flag) {
-            flags.push(format!("--{flag}={value}"));
-        } else {
-            other_keys.push(key);
+        match table.get(flag) {
+            // A file may have both spellings of a setting, but a command line may not.
+            Some(known) if known.name != flag && present.contains(known.name.as_str()) => {}
+            // v2 discovery has no effect on a member with data.
+            Some(_) if known::is_removed(flag) && flag.starts_with("discovery") => {}
+            Some(_) => flags.push(format!("--{flag}={value}")),
+            None => other_keys.push(key),
         }
     }
     Ok((flags, other_keys))

@@ -86,7 +86,7 @@ pub(crate) fn is_own(flag: &str) -> bool {
 }
 
 /// Whether etcd removed this setting by 3.7, and therefore ignores it in the environment and in a file.
-pub(crate) fn is_removed(name: &str) -> bool {
+pub fn is_removed(name: &str) -> bool {
     name.starts_with("experimental-")
         || name.starts_with("proxy")
         || matches!(

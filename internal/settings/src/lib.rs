@@ -35,8 +35,12 @@ mod variables;
 mod warning;
 
 #[doc(hidden)]
+pub use argv::variable_of;
+#[doc(hidden)]
 pub use choices::parse_engine;
 pub use choices::{ConsoleMode, ProxyMode};
 pub use environment::Environment;
 pub use error::ConfigError;
+#[doc(hidden)]
+pub use known::is_removed;
 pub use warning::Warning;

@@ -32,7 +32,7 @@ mod settings;
 /// With an empty data directory and --join or --initial-cluster-state existing, checks that a new member can join
 /// without harming the cluster. This works before and after 'member add'.
 ///
-/// With --certs-dir or --join, also prints the equivalent etcd flags for a rollback.
+/// With --certs-dir, --join or --default-listen-all, also prints the equivalent etcd flags for a rollback.
 ///
 /// Exits with 0 if no errors were found and 1 otherwise.
 #[derive(Debug, Parser)]

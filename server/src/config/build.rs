@@ -39,7 +39,7 @@ pub(crate) fn build(
     warnings: &mut Vec<Warning>,
 ) -> Result<Config, ConfigError> {
     let mut implied_flags = certs_dir::expand(&mut flags).map_err(invalid)?;
-    default_listen_all(&mut flags).map_err(invalid)?;
+    implied_flags.extend(default_listen_all(&mut flags).map_err(invalid)?);
     let features = features::read(&flags, warnings)?;
     let tracing = traces::read(&flags)?;
     let limits = limits::read(&flags)?;
@@ -319,14 +319,15 @@ pub(crate) fn build(
 }
 
 /// Applies `--default-listen-all`. Incomplete TLS settings select https too, so that they fail instead of serving plaintext.
-fn default_listen_all(flags: &mut Flags) -> Result<(), String> {
+/// Returns the flags that it has set.
+fn default_listen_all(flags: &mut Flags) -> Result<certs_dir::Implied, String> {
     // The image passes the flag, and must not expose a member whose file relies on etcd's default.
     let is_beside_file = flags
         .overrides
         .iter()
         .any(|flag| flag == "default-listen-all");
     if !flags.default_listen_all() || is_beside_file || flags.listen_client_urls.is_some() {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let files = [
         &flags.cert_file,
@@ -339,17 +340,19 @@ fn default_listen_all(flags: &mut Flags) -> Result<(), String> {
     let has_tls =
         flags.auto_tls() || flags.client_cert_auth() || files.into_iter().any(Option::is_some);
     let scheme = if has_tls { "https" } else { "http" };
+    let mut implied = vec![("listen-client-urls", format!("{scheme}://0.0.0.0:2379"))];
     if flags
         .advertise_client_urls
         .as_ref()
         .is_none_or(Vec::is_empty)
     {
-        flags.set(
+        implied.push((
             "advertise-client-urls",
-            &format!("{scheme}://localhost:2379"),
-        )?;
+            format!("{scheme}://localhost:2379"),
+        ));
     }
-    flags.set("listen-client-urls", &format!("{scheme}://0.0.0.0:2379"))
+    certs_dir::apply(flags, &implied)?;
+    Ok(implied)
 }
 
 fn invalid(text: impl Into<String>) -> ConfigError {

@@ -119,6 +119,7 @@ fn a_value_comes_back_as_it_was_at_a_time() {
     let refused = ctl.run(&["get", "color", "--at-time=2001-01-01T00:00:00Z"]);
     let text = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(text.contains("failed to find the revision"), "{text}");
+    assert!(!text.contains("Range Not Satisfiable"), "{text}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! `--certs-dir` in the server, the embedded server, `varvectl` and `varve preflight`.
+//! `--certs-dir` in the server, the embedded server and `varvectl`.
 use std::net::{SocketAddr, TcpListener};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -8,6 +8,8 @@ use varve_tls::TlsFiles;
 use varve_tls::directory::MEMBER_HOST;
 
 use super::*;
+
+mod preflight;
 
 impl Pki {
     /// Issues a member's certificate. On Linux, loopback connections come from 127.0.0.1.
@@ -246,92 +248,6 @@ fn a_member_that_follows_the_advice_to_recover_keeps_tls() {
     let _recovered = pki.spawn(&varve, "recovered", &own);
     let read = wait_for("a read", || pki.dir_ctl(a, "get key").ok());
     assert_eq!(read, "key\nvalue\n");
-}
-
-fn run_preflight(pki: &Pki, flags: &str) -> String {
-    let output = Command::new(program("varve"))
-        .arg("preflight")
-        .args(flags.split(' '))
-        .current_dir(&pki.0)
-        .output();
-    String::from_utf8(output.unwrap().stdout).unwrap()
-}
-
-#[test]
-#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
-fn etcd_takes_over_with_the_flags_that_preflight_prints() {
-    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
-    let ([mut varve, _b, _c], [a, b, _], cluster) = cluster(&pki);
-    let report = run_preflight(&pki, &(flags("a", a, &cluster) + " --auto-repair"));
-    assert!(report.contains("Preflight passed"), "{report}");
-    let (_, printed) = report.split_once("equivalent etcd flags: ").unwrap();
-    varve.stop(TIMEOUT).unwrap();
-    let etcd = required_path("VARVE_ETCD37");
-    let _etcd = pki.spawn(&etcd, "etcd", printed.lines().next().unwrap());
-    wait_for("a write", || pki.dir_ctl(a, "put other 1").ok());
-    assert_eq!(pki.dir_ctl(a, "get key").unwrap(), "key\nvalue\n");
-    assert_eq!(pki.dir_ctl(b, "get other").unwrap(), "other\n1\n");
-    pki.assert_mtls(a);
-}
-
-#[test]
-#[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
-fn etcd_takes_over_from_a_configuration_file() {
-    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
-    let ([mut varve, _b, _c], [a, b, _], cluster) = cluster(&pki);
-    let file = format!(
-        r#"{{"name": "a", "data-dir": "a.data", "certs-dir": "tls", "advertise-host": "{a}:{CLIENT_PORT}",
-            "initial-cluster": "{cluster}", "client-transport-security": {{"trusted-ca-file": "tls/ca.crt"}}}}"#
-    );
-    fs::write(pki.path("file"), file).unwrap();
-    let report = run_preflight(&pki, "--offline --config-file=file");
-    let (_, printed) = report.split_once("equivalent etcd flags: ").unwrap();
-    let flags = printed.lines().next().unwrap().replace('\'', "");
-    varve.stop(TIMEOUT).unwrap();
-    let _etcd = pki.spawn(&required_path("VARVE_ETCD37"), "etcd", &flags);
-    wait_for("a write", || pki.dir_ctl(a, "put other 1").ok());
-    assert_eq!(pki.dir_ctl(b, "get other").unwrap(), "other\n1\n");
-    pki.assert_mtls(a);
-}
-
-#[test]
-fn preflight_prints_quoted_flags_also_for_a_file() {
-    let pki = Pki::new();
-    pki.certs("create tls --member a=127.0.0.1");
-    let own = "--offline --certs-dir tls -advertise-host 127.0.0.1:7";
-    let report = run_preflight(&pki, &format!("{own} --console --cors * --scrub-rate=1"));
-    let expected = "flags: --cors '*' --listen-client-urls=https://127.0.0.1:7 --listen-peer-urls=https://127.0.0.1:8 ";
-    assert!(report.contains(expected), "{report}");
-    fs::write(
-        pki.path("file"),
-        "certs-dir: tls\nadvertise-host: 127.0.0.1\nsnapshot-count: 7\nfuture: 1\n\
-         cors: ''\ncipher-suites: []\nproxy: 'off'\nenable-pprof: false",
-    )
-    .unwrap();
-    let report = run_preflight(&pki, "--offline --config-file=file");
-    for part in [
-        "flags: --snapshot-count=7 --listen-client-urls=",
-        " --name=a --cert-file=tls/a.crt ",
-        "omit the file's key future",
-    ] {
-        assert!(report.contains(part), "{report}");
-    }
-}
-
-#[test]
-fn a_secrets_file_name_is_no_member_name() {
-    let pki = Pki::new();
-    pki.certs("create tls --member tls=127.0.0.1");
-    let asks = || {
-        run_preflight(
-            &pki,
-            "--offline --certs-dir tls --advertise-host 127.0.0.1:7",
-        )
-        .contains("set --name")
-    };
-    assert!(asks());
-    fs::create_dir_all(pki.path("tls.etcd/member")).unwrap();
-    assert!(!asks());
 }
 
 #[test]
