@@ -83,6 +83,15 @@ impl Pki {
     }
 }
 
+fn run_preflight(pki: &Pki, flags: &str) -> String {
+    let output = Command::new(program("varve"))
+        .arg("preflight")
+        .args(flags.split(' '))
+        .current_dir(&pki.0)
+        .output();
+    String::from_utf8(output.unwrap().stdout).unwrap()
+}
+
 fn flags(name: &str, ip: Ipv4Addr, cluster: &str) -> String {
     format!(
         "--name={name} --data-dir {name}.data --certs-dir tls --advertise-host={ip}:{CLIENT_PORT} --initial-cluster={cluster}"

@@ -1,15 +1,6 @@
 //! The etcd flags that `varve preflight` prints for a rollback.
 use super::*;
 
-fn run_preflight(pki: &Pki, flags: &str) -> String {
-    let output = Command::new(program("varve"))
-        .arg("preflight")
-        .args(flags.split(' '))
-        .current_dir(&pki.0)
-        .output();
-    String::from_utf8(output.unwrap().stdout).unwrap()
-}
-
 #[test]
 #[ignore = "needs etcd 3.7 (VARVE_ETCD37)"]
 fn etcd_takes_over_with_the_flags_that_preflight_prints() {
