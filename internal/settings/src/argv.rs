@@ -21,6 +21,8 @@ use super::warning::Warning;
 pub(crate) struct Typed {
     /// What clap gets.
     pub args: Vec<String>,
+    /// The known flags under the names that were typed, and their values.
+    pub spelled: Vec<(String, String)>,
     pub end: End,
     pub warnings: Vec<Warning>,
     /// Every flag named, as it was.
@@ -69,7 +71,7 @@ pub(crate) fn table(command: &Command) -> BTreeMap<String, Known> {
 }
 
 /// The environment variable of a flag.
-pub fn variable_of(flag: &str) -> String {
+pub(crate) fn variable_of(flag: &str) -> String {
     format!("ETCD_{}", flag.to_ascii_uppercase().replace('-', "_"))
 }
 
@@ -78,6 +80,7 @@ pub(crate) fn typed(args: &[String]) -> Typed {
     let table = table(&Flags::command());
     let mut typed = Typed {
         args: Vec::new(),
+        spelled: Vec::new(),
         end: End::All,
         warnings: Vec::new(),
         given: BTreeSet::new(),
@@ -167,6 +170,7 @@ impl Typed {
                 }
             }
         } else if let Some(known) = table.get(name) {
+            self.spelled.push((name.to_owned(), value.clone()));
             self.warnings.extend(known.old_name(name));
             self.warnings.extend(Warning::if_empty(&known.name, &value));
             let flag = format!("--{}=", known.name);

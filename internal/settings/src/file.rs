@@ -17,7 +17,7 @@ use super::{known, variables};
 use settings::Setting;
 
 /// Whether a flag still applies when a file is used: Varve's own flags, and two that etcd has no keys for.
-fn applies_with_file(flag: &str) -> bool {
+pub(super) fn applies_with_file(flag: &str) -> bool {
     declaration(flag).is_some_and(|setting| setting.applies_with_file)
 }
 
@@ -53,33 +53,13 @@ fn read_text(path: &str) -> Result<String, ConfigError> {
     decode(&text).map_err(|e| unreadable(&e))
 }
 
-/// The file's settings as flags in its own spelling, and the keys that have no flag.
-pub fn as_flags(path: &str) -> Result<(Vec<String>, Vec<String>), ConfigError> {
-    let read = settings::read(&read_text(path)?).map_err(ConfigError::Invalid)?;
-    let table = argv::table(&Flags::command());
-    let present: BTreeSet<&str> = read.known.iter().map(|setting| setting.flag).collect();
-    let (mut flags, mut other_keys) = (Vec::new(), read.unknown);
-    for Setting { key, flag, value } in read.known {
-        // etcd reads an empty list flag as one empty item, and each release lacks some flags that a file may leave off.
-        let is_default = declaration(flag).is_some_and(|it| it.default == Some(&value));
-        let is_off = is_default && (value == "false" || known::is_removed(flag));
-        if is_unset(flag, &value, true) || is_off || known::unsupported(flag).is_some() {
-            continue;
-        }
-        match table.get(flag) {
-            // A file may have both spellings of a setting, but a command line may not.
-            Some(known) if known.name != flag && present.contains(known.name.as_str()) => {}
-            // v2 discovery has no effect on a member with data.
-            Some(_) if known::is_removed(flag) && flag.starts_with("discovery") => {}
-            Some(_) => flags.push(format!("--{flag}={value}")),
-            None => other_keys.push(key),
-        }
-    }
-    Ok((flags, other_keys))
+/// Reads the settings of the file at `path`, without checking their values.
+pub(super) fn read(path: &str) -> Result<settings::Settings, ConfigError> {
+    settings::read(&read_text(path)?).map_err(ConfigError::Invalid)
 }
 
 /// Whether a key's value stands for the default. `keeps` is set for a flag that ignores an empty value.
-fn is_unset(flag: &str, value: &str, keeps: bool) -> bool {
+pub(super) fn is_unset(flag: &str, value: &str, keeps: bool) -> bool {
     let is_default = matches!(value, "" | "0" | "0ns")
         && declaration(flag).is_some_and(|setting| setting.empty_key_is_default);
     is_default || value.is_empty() && keeps

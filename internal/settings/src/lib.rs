@@ -17,6 +17,8 @@ pub mod file;
 #[doc(hidden)]
 pub mod flags;
 #[doc(hidden)]
+pub mod for_etcd;
+#[doc(hidden)]
 pub mod gates;
 #[doc(hidden)]
 pub mod hints;
@@ -34,8 +36,6 @@ pub mod time;
 mod variables;
 mod warning;
 
-#[doc(hidden)]
-pub use argv::variable_of;
 #[doc(hidden)]
 pub use choices::parse_engine;
 pub use choices::{ConsoleMode, ProxyMode};

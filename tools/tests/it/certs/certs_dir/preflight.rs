@@ -6,7 +6,11 @@ use super::*;
 fn etcd_takes_over_with_the_flags_that_preflight_prints() {
     let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
     let ([mut varve, _b, _c], [a, b, _], cluster) = cluster(&pki);
-    let report = run_preflight(&pki, &(flags("a", a, &cluster) + " --auto-repair"));
+    let report = run_preflight(
+        &pki,
+        &(flags("a", a, &cluster)
+            + " --auto-repair --quota-backend-bytes=8GiB --cipher-suites= --peer-cert-allowed-cn="),
+    );
     assert!(report.contains("Preflight passed"), "{report}");
     let (_, printed) = report.split_once("equivalent etcd flags: ").unwrap();
     varve.stop(TIMEOUT).unwrap();
@@ -45,7 +49,7 @@ fn preflight_prints_quoted_flags_also_for_a_file() {
     pki.certs("create tls --member a=127.0.0.1");
     let own = "--offline --certs-dir tls -advertise-host 127.0.0.1:7";
     let report = run_preflight(&pki, &format!("{own} --console --cors * --scrub-rate=1"));
-    let expected = "flags: --cors '*' --listen-client-urls=https://127.0.0.1:7 --listen-peer-urls=https://127.0.0.1:8 ";
+    let expected = "flags: --cors='*' --listen-client-urls=https://127.0.0.1:7 --listen-peer-urls=https://127.0.0.1:8 ";
     assert!(report.contains(expected), "{report}");
     fs::write(
         pki.path("file"),
@@ -68,9 +72,14 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
     let pki = Pki::new();
     let join = "join: http://127.0.0.1:1\nlisten-client-urls: http://127.0.0.1:7\n";
     let cases = [
-        ("", "flags: --listen-client-urls=http://127.0.0.1:7 --"),
+        ("", "--name=default --data-dir=default.etcd"),
         ("", "--advertise-client-urls=http://localhost:2379"),
         ("discovery-fallback: proxy", "flags: --listen-client-urls"),
+        (
+            "quota-backend-bytes: 1GiB",
+            "--quota-backend-bytes=1073741824 ",
+        ),
+        ("name: ''", " --data-dir=.etcd"),
         ("cors: https://example.com", "--cors: etcd accepts only"),
         (
             "experimental-max-learners: 2",
@@ -90,6 +99,10 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
         let report = run_preflight(&pki, "--offline --config-file=file");
         assert!(report.contains(expected), "{keys}: {report}");
     }
+    let beside = "--offline --config-file=file --raft-read-timeout 30s --snapshot-count 7";
+    let report = run_preflight(&pki, beside);
+    assert!(report.contains(" --raft-read-timeout=30s "), "{report}");
+    assert!(!report.contains("--snapshot-count=7"), "{report}");
 
     let output = Command::new(program("varve"))
         .args([
@@ -100,12 +113,15 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
             "example.com",
         ])
         .env("ETCD_LISTEN_CLIENT_URLS", "")
+        .env("ETCD_MAX_REQUEST_BYTES", "2MiB")
+        .env("ETCD_VERSION", "3.5.1")
         .current_dir(&pki.0)
         .output();
     let report = String::from_utf8(output.unwrap().stdout).unwrap();
     for expected in [
         "--listen-client-urls=http://0.0.0.0:2379 --advertise-client-urls=http://localhost:2379",
-        "unset ETCD_LISTEN_CLIENT_URLS",
+        "flags: --max-request-bytes=2097152 --cors=example.com --listen-client-urls",
+        "without ETCD_* variables",
         "--cors: etcd accepts only",
     ] {
         assert!(report.contains(expected), "{report}");
