@@ -14,7 +14,10 @@ CTL = f"{' '.join(CLIENT)} varvectl"
 KUBECTL = "/opt/kubernetes/kubectl --server https://127.0.0.1:6443 --insecure-skip-tls-verify --token secret"
 
 
-class Cluster(unittest.TestCase):
+class Hosts(unittest.TestCase):
+    def install(self, host: Host) -> None:
+        host.install()
+
     def setUp(self) -> None:
         self.hosts = {name: Host(self) for name in ADDRESSES}
         first = self.hosts["a"]
@@ -22,7 +25,7 @@ class Cluster(unittest.TestCase):
         for name, host in self.hosts.items():
             OUTSIDE.run(f"ip link add to-{name} up master switch type veth peer name eth0 netns {host.holder}")
             host.run(f"ip address add {ADDRESSES[name]}/24 dev eth0; ip link set eth0 up")
-            host.install()
+            self.install(host)
         members = " ".join(f"--member {name}={address}" for name, address in ADDRESSES.items())
         first.run(f"""
             varveutl certs create {TLS} {members} --client root --client alice; rm {TLS}/ca.key
@@ -30,6 +33,21 @@ class Cluster(unittest.TestCase):
         for name in "bc":
             OUTSIDE.run(f"cp -a {first.root}/etc/varve {self.hosts[name].root}/etc")
 
+    def start_members(self, *more_settings: str) -> None:
+        """Starts the members with the checklist's settings."""
+        for name, host in self.hosts.items():
+            settings = block("production.md", "A configuration file").replace("name: a", f"name: {name}")
+            settings = settings.replace("host: 10.0.0.1", f"host: {ADDRESSES[name]}")
+            settings = settings.replace("s3://my-bucket/my-cluster", "file:///srv/archive")
+            host.append("/etc/varve/varve.yml", settings, *more_settings)
+            host.append("/etc/default/varve", "ETCD_CONFIG_FILE=/etc/varve/varve.yml")
+            host.append("/etc/default/varve-backup", *CLIENT)
+            host.run("install -d -o varve /srv/archive; systemctl enable --now --no-block varve")
+        for host in self.hosts.values():
+            host.wait("systemctl is-active varve")
+
+
+class Cluster(Hosts):
     def test_the_guides_first_cluster_and_its_console(self) -> None:
         for name, host in self.hosts.items():
             command = block("clusters.md", "Deploy on three machines", 1).replace("--name a", f"--name {name}")
@@ -43,16 +61,8 @@ class Cluster(unittest.TestCase):
         self.assertIn("10.0.0.3", host.run(f"curl -fsSL --cookie '' '{url}'"))
 
     def start_production(self) -> None:
-        """Starts the members with the checklist's settings, and an API server that has the ConfigMap `colors`."""
-        for name, host in self.hosts.items():
-            settings = block("production.md", "A configuration file").replace("name: a", f"name: {name}")
-            settings = settings.replace("host: 10.0.0.1", f"host: {ADDRESSES[name]}")
-            host.append("/etc/varve/varve.yml", settings.replace("s3://my-bucket/my-cluster", "file:///srv/archive"))
-            host.append("/etc/default/varve", "ETCD_CONFIG_FILE=/etc/varve/varve.yml")
-            host.append("/etc/default/varve-backup", *CLIENT)
-            host.run("install -d -o varve /srv/archive; systemctl enable --now --no-block varve")
-        for host in self.hosts.values():
-            host.wait("systemctl is-active varve")
+        """Starts the members, and an API server that has the ConfigMap `colors`."""
+        self.start_members()
         first = self.hosts["a"]
         first.run(f"""
             {CTL} user add root --no-password; {CTL} auth enable

@@ -1,0 +1,69 @@
+"""The steps of a release, and the files whose change makes each of them due again."""
+
+from dataclasses import dataclass
+
+from record import Paths
+
+NOT_SHIPPED = ("*.md", "docs/*", ".ci/*", ".github/*", "dev/*", "benches/*", "packaging/*")
+TESTS = ("*/tests/*", "*/tests.rs", "*/benches/*", "*/examples/*")
+STORAGE_CRATES = ("Cargo.*", "rust-toolchain*", "proto/*", "vfs/*", "wal/*", "snap/*", "backend*", "mvcc/*")
+
+# These list what does not count, so that a new directory does.
+PROGRAMS = Paths(("*",), NOT_SHIPPED + TESTS)
+STORAGE = Paths(STORAGE_CRATES, NOT_SHIPPED + TESTS)
+PACKAGING = Paths(("packaging/*", "dev/manual/*"), ("*.md", "packaging/installed/*", "*test*"))
+
+
+@dataclass(frozen=True)
+class Step:
+    """A step of `.ci/run`. Unless it runs the packages' binaries, it needs Cargo or a special build."""
+
+    name: str
+    inputs: tuple[Paths, ...]
+    runs_packages: bool
+
+
+def on_packages(name: str, *inputs: Paths) -> Step:
+    return Step(name, (PROGRAMS, *inputs), runs_packages=True)
+
+
+def on_source(name: str, *inputs: Paths) -> Step:
+    return Step(name, inputs, runs_packages=False)
+
+
+def only(*patterns: str) -> Paths:
+    return Paths(patterns, ("*.md",))
+
+
+SUITES = only("*/tests/*", "*/tests.rs", "dev/testkit/*")
+DRILL = only("dev/drill/*")
+PACKAGES = on_source("packages", PROGRAMS, PACKAGING)
+
+STEPS = [
+    PACKAGES,
+    on_packages("installed", PACKAGING, only("packaging/installed/*")),
+    on_packages("upgrade", PACKAGING, only("packaging/installed/*")),
+    on_packages("bench_server", only("benches/driver/*", "benches/clients/*")),
+    on_source("bench_library", STORAGE, only("benches/db/*", "benches/shared/*")),
+    on_source("test", PROGRAMS, SUITES),
+    on_source("test_slow", PROGRAMS, SUITES),
+    on_source("test_lsm", PROGRAMS, SUITES),
+    on_source("cluster_long", PROGRAMS, SUITES),
+    on_source("examples", PROGRAMS, Paths(("*/README.md",), ("dev/*", "docs/*", "benches/*", "packaging/*"))),
+    on_packages("suite_long", only(".ci/suite*")),
+    on_source("macos", PROGRAMS, SUITES),
+    on_source("sim", PROGRAMS, only("dev/sim/*")),
+    on_source("wine", STORAGE, only(".ci/wine")),
+    on_source("wine_data", STORAGE, only(".ci/wine")),
+    on_source("readme_long", PROGRAMS, only(".ci/readme")),
+    on_packages("helm_long", only("packaging/helm/*", "packaging/kubernetes/*")),
+    on_source("kine", PROGRAMS),
+    on_source("targets", STORAGE),
+    on_source("wine_long", PROGRAMS, only(".ci/wine")),
+    on_packages("powercut", only("dev/powercut/*")),
+    on_packages("drill_remedies", DRILL),
+    on_packages("drill_long", DRILL),
+    on_packages("disasters_long", DRILL),
+    on_packages("requests_long", DRILL),
+    on_source("robustness_long", PROGRAMS, only(".ci/robustness*")),
+]

@@ -1,0 +1,136 @@
+"""Tests which steps are due, and which benchmark results count as regressions."""
+
+import json
+import re
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from benchmarks import Costs, Measurement, read_library_run, read_server_runs, regressions
+from release import ROOT, Release
+from steps import PACKAGES, STEPS, Step
+
+BY_NAME = {step.name: step for step in STEPS}
+
+
+class Recording(unittest.TestCase):
+    def setUp(self) -> None:
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        packaged = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.release = Release(self.root, packaged, self.execute)
+        self.executed: list[str] = []
+        self.failing: set[str] = set()
+        self.written_meanwhile: str | None = None
+        self.release.repository.git("init", "--quiet")
+        self.commit(".ci/release/passed.txt", "server/src/lib.rs", "mvcc/src/lib.rs")
+        (self.root / ".ci/release/passed.txt").write_text("")
+
+    def execute(self, step: Step, _: Path) -> bool:
+        self.executed.append(step.name)
+        if self.written_meanwhile:
+            self.write(self.written_meanwhile)
+        return step.name not in self.failing
+
+    def write(self, name: str) -> None:
+        (self.root / name).parent.mkdir(parents=True, exist_ok=True)
+        with (self.root / name).open("a") as file:
+            file.write("# a line\n")
+
+    def commit(self, *names: str) -> None:
+        for name in names:
+            self.write(name)
+        git = self.release.repository.git
+        git("add", "--all")
+        git("-c", "user.name=Test", "-c", "user.email=test@example.com", "commit", "--quiet", "--message=Change")
+
+    def passed(self) -> set[str]:
+        return {step.name for step in STEPS if not self.release.why_due(step)}
+
+    def run_steps(self, *names: str) -> None:
+        for name in names:
+            self.release.run(BY_NAME[name])
+
+    def test_a_change_makes_only_the_steps_that_it_affects_due(self) -> None:
+        names = {"packages", "upgrade", "drill_long", "targets", "test"}
+        cases = {
+            "docs/guide/src/backup.md": set(),
+            "CHANGELOG.md": set(),
+            "dev/drill/src/main.rs": {"drill_long"},
+            "server/tests/it/main.rs": {"test"},
+            "packaging/varve.service": {"packages", "upgrade"},
+            "server/src/lib.rs": names - {"targets"},
+            "new crate/src/\u00e9.rs": names - {"targets"},
+            "mvcc/src/lib.rs": names,
+            "Cargo.lock": names,
+        }
+        for changed, due in cases.items():
+            with self.subTest(changed):
+                self.run_steps(*names)
+                self.assertEqual(self.passed(), names)
+                self.commit(changed)
+                self.assertEqual(self.passed(), names - due)
+
+    def test_a_failure_removes_an_earlier_pass(self) -> None:
+        self.run_steps("sim", "targets")
+        self.failing = {"sim"}
+        self.run_steps("sim")
+        self.assertEqual(self.passed(), {"targets"})
+
+    def test_uncommitted_code_is_never_recorded(self) -> None:
+        self.written_meanwhile = "mvcc/src/new.rs"
+        self.run_steps("sim", "targets")
+        self.assertEqual((self.executed, self.release.record.read()), (["sim"], {}))
+
+    def test_a_pass_on_an_unknown_commit_is_due(self) -> None:
+        self.release.record.path.write_text("sim 0123456789ab 1\n")
+        self.assertEqual(self.passed(), set())
+
+    def test_packages_are_built_when_they_are_missing_or_outdated(self) -> None:
+        self.run_steps("upgrade", "powercut")
+        self.commit("server/src/lib.rs")
+        self.failing = {"packages"}
+        self.run_steps("upgrade")
+        self.assertEqual(self.executed, ["packages", "upgrade", "powercut", "packages"])
+
+    def test_a_release_has_every_long_step(self) -> None:
+        lists = re.findall(r"^(?:long|release)=\(([^)]*)\)", (ROOT / ".ci/run").read_text(), re.MULTILINE)
+        self.assertEqual({*" ".join(lists).split(), "installed"}, BY_NAME.keys())
+        self.assertIs(STEPS[0], PACKAGES)
+
+    def test_an_unknown_step_is_rejected(self) -> None:
+        done = subprocess.run([ROOT / ".ci/run", "release", "upgade"], capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode, "unknown step upgade" in done.stderr), (2, True))
+
+
+class Regressions(unittest.TestCase):
+    CHANGELOG = "# Changelog\n\n## 2\n\n`named` is slower.\n\n## 1\n\n`get` is slower.\n"
+
+    def found(self, row: str, *attempts: list[float]) -> list[str]:
+        def measure(attempt: int) -> Measurement:
+            return {(row, "time"): [10] * 4}, {(row, "time"): attempts[attempt - 1]}
+
+        return regressions(measure, self.CHANGELOG)
+
+    def test_a_row_must_be_worse_twice(self) -> None:
+        slow, fast = [12.0, 12, 12, 9], [11.0, 11, 11, 50]
+        self.assertEqual(self.found("get", slow, slow), ["get (time)"])
+        self.assertEqual(self.found("get", slow, fast), [])
+        self.assertEqual(self.found("get", fast), [])
+        self.assertEqual(self.found("named", slow), [])
+
+    def test_missing_results_are_an_error(self) -> None:
+        one: Costs = {("get", "time"): [1]}
+        with self.assertRaisesRegex(ValueError, "only one release"):
+            regressions(lambda _: (one, {}), self.CHANGELOG)
+        with self.assertRaisesRegex(ValueError, "no results"):
+            regressions(lambda _: ({}, {}), self.CHANGELOG)
+        with self.assertRaisesRegex(ValueError, "failed"):
+            read_library_run(["row,store,status,time_us", "get,Db,failed,"], {})
+
+    def test_less_throughput_is_worse(self) -> None:
+        lines = [
+            json.dumps({"workload": "get", "side": side, "metrics": {"Requests/s": rate, "CPU": rate}})
+            for side, rate in (("a", 100), ("b", 80))
+        ]
+        self.assertEqual(regressions(lambda _: read_server_runs(lines), self.CHANGELOG), ["go-client/get (Requests/s)"])
