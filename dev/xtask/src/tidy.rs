@@ -2,6 +2,7 @@
 //!
 //! `cargo xtask tidy` walks the files git knows or would take, and prints every breach at once.
 
+mod caps;
 mod circles;
 mod crates;
 mod floors;
@@ -68,6 +69,11 @@ pub(crate) fn run(root: &Path) -> Result<String> {
                 fs::read(root.join(described)).ok()
             }));
         }
+    }
+    for (file, cap) in caps::CAPS {
+        let text =
+            fs::read_to_string(root.join(file)).with_context(|| format!("cannot read {file}"))?;
+        breaches.extend(caps::check(file, &text, cap));
     }
     breaches.extend(circles::check(&modules));
     breaches.extend(links::check(root, &files)?);
