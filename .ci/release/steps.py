@@ -41,7 +41,7 @@ PACKAGES = on_source("packages", PROGRAMS, PACKAGING)
 
 STEPS = [
     PACKAGES,
-    on_packages("installed", PACKAGING, only("packaging/installed/*")),
+    on_packages("installed", PACKAGING, Paths(("packaging/installed/*",), ("*/upgrade.py", "*/ledger.py"))),
     on_packages("upgrade", PACKAGING, only("packaging/installed/*")),
     on_packages("bench_server", only("benches/driver/*", "benches/clients/*")),
     on_source("bench_library", STORAGE, only("benches/db/*", "benches/shared/*")),

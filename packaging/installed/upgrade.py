@@ -2,13 +2,14 @@
 
 import json
 import os
+import shutil
 from pathlib import Path
 
 from host import OUTSIDE, Host
 from ledger import Ledger, encode
 from test_cluster import ADDRESSES, CTL, TLS, Hosts
 
-INSTALL_PREVIOUS = "dpkg -i /root/previous/varve_*.deb"
+INSTALL_PREVIOUS = "dpkg -i previous.deb"
 # 0.4's unit kills the member without the first line, and cannot write the archive without the second.
 PREVIOUS_DROP_IN = "[Service]\nSystemCallFilter=mincore\nReadWritePaths=/srv/archive"
 SHORT_LOG = ("snapshot-count: 50", "snapshot-catchup-entries: 10")
@@ -17,7 +18,8 @@ WRITES_FOR_A_SNAPSHOT = 120
 
 class Upgrade(Hosts):
     def install(self, host: Host) -> None:
-        host.share(Path(os.environ["VARVE_PREVIOUS_TREE"], "target/packages"), "/root/previous")
+        [package] = Path(os.environ["VARVE_PREVIOUS_TREE"]).glob("target/packages/*.deb")
+        shutil.copy(package, host.root / "root/previous.deb")
         self.install_previous(host)
 
     def install_previous(self, host: Host) -> None:
