@@ -99,8 +99,9 @@ def server() -> Callable[[int], Measurement]:
 
 def library() -> Callable[[int], Measurement]:
     previous = Path(os.environ["VARVE_PREVIOUS_TREE"])
-    # Both releases must do the same work, also in the rows that are new.
-    shutil.copytree(ROOT / "benches/db/scenarios", previous / "benches/db/scenarios", dirs_exist_ok=True)
+    # Both releases must run the same rows through the same calls. The rest of the harness may need a newer API.
+    for file in [*ROOT.glob("benches/db/scenarios/*.rs"), ROOT / "benches/shared/adapters/db.rs"]:
+        shutil.copyfile(file, previous / file.relative_to(ROOT))
 
     def bench(tree: Path, name: str, engines: str = "btree,lsm,wal") -> list[str]:
         results = RESULTS / name / "db.csv"
