@@ -73,11 +73,12 @@ def read_server_runs(lines: Iterable[str]) -> Measurement:
 
 
 def read_library_run(lines: Iterable[str], costs: Costs) -> None:
-    """Adds the times in the CSV file of `cargo bench`."""
+    """Adds the wall-clock and CPU times in the CSV file of `cargo bench`."""
     for record in csv.DictReader(lines):
         if record["status"] not in ("ok", "unsteady"):
             raise ValueError(f"{record['row']} on {record['store']}: {record['status']}")
-        costs.setdefault((record["row"], record["store"]), []).append(float(record["time_us"]))
+        for metric in ("time_us", "cpu_us"):
+            costs.setdefault((record["row"], f"{record['store']}, {metric}"), []).append(float(record[metric]))
 
 
 def server() -> Callable[[int], Measurement]:

@@ -42,6 +42,11 @@ class Repository:
         changed += self.git("ls-files", "-z", "--others", "--exclude-standard")
         return [path for path in changed.split("\0") if path and any(path in paths for paths in inputs)]
 
+    def touched(self, since_ns: int, inputs: Iterable[Paths]) -> list[str]:
+        """The inputs that were written after that time, even if they have been restored since."""
+        files = (path for path in self.git("ls-files", "-z").split("\0") if path and any(path in it for it in inputs))
+        return [path for path in files if (self.root / path).lstat().st_ctime_ns > since_ns]
+
 
 @dataclass(frozen=True)
 class Pass:

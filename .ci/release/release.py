@@ -11,15 +11,21 @@ from collections.abc import Callable
 from pathlib import Path
 
 from record import Pass, Record, Repository
-from steps import PACKAGES, STEPS, Step
+from steps import PACKAGES, PACKAGING, PROGRAMS, STEPS, Step
 
 ROOT = Path(__file__).resolve().parents[2]
-# These would make a step test less, or test other binaries.
-OVERRIDES = ("VARVE_CI_WITHOUT", "VARVE_DRILL_SEEDS", "VARVE_ROBUSTNESS_ROUNDS", "VARVE_PACKAGED", "VARVE_BENCH_")
+# Such variables can make a step test less, or test other binaries. `.ci/install` provides those that a step needs.
+OVERRIDES = ("VARVE_", "CARGO_PROFILE_", "RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "PROPTEST_")
+ALLOWED = ("VARVE_GOLDEN", "VARVE_GLIBC_LICENSES", "VARVE_BENCH_DIR")
 
 
 def summarize(paths: list[str]) -> str:
     return paths[0] + (f" and {len(paths) - 1} more" if paths[1:] else "")
+
+
+def refuse(step: Step, reason: str) -> bool:
+    print(f"{step.name}: {reason}", file=sys.stderr)
+    return False
 
 
 class Release:
@@ -38,41 +44,48 @@ class Release:
         changes = self.repository.changes(passed.commit, step.inputs)
         return f"changed since {passed.commit}: {summarize(changes)}" if changes else None
 
-    def run(self, step: Step) -> None:
+    def run(self, step: Step) -> bool:
+        """Returns whether a pass was recorded."""
+        with (self.packaged / "lock").open("w") as lock:
+            # Steps share the packages, and a build replaces them.
+            if step == PACKAGES:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+                return self.build_packages()
+            if step.runs_packages:
+                fcntl.flock(lock, fcntl.LOCK_SH)
+                if not self.has_packages():
+                    fcntl.flock(lock, fcntl.LOCK_EX)
+                    if not (self.has_packages() or self.build_packages()):
+                        return refuse(step, "not run, because there are no current packages")
+                    fcntl.flock(lock, fcntl.LOCK_SH)
+            return self.execute_and_record(step)
+
+    def execute_and_record(self, step: Step) -> bool:
         # A pass would otherwise be recorded for a commit that was not tested.
-        commit = self.repository.head()
+        commit, began_ns = self.repository.head(), time.time_ns()
         if changes := self.repository.changes(commit, step.inputs):
-            print(f"{step.name}: not run, because of uncommitted changes: {summarize(changes)}", file=sys.stderr)
-            return
-        if step.runs_packages and not self.ensure_packages():
-            print(f"{step.name}: not run, because there are no current packages", file=sys.stderr)
-            return
-        stamp = self.packaged / "commit"
-        if step == PACKAGES:
-            stamp.unlink(missing_ok=True)
+            return refuse(step, f"not run, because of uncommitted changes: {summarize(changes)}")
         # A failure or an interruption outweighs an earlier pass.
         self.record.set(step.name, None)
-        began = time.monotonic()
         if not self.execute(step, self.packaged):
-            return
-        if changes := self.repository.changes(commit, step.inputs):
-            print(f"{step.name}: not recorded, because of changes while it ran: {summarize(changes)}", file=sys.stderr)
-            return
-        self.record.set(step.name, Pass(commit, round(time.monotonic() - began)))
-        if step == PACKAGES:
-            stamp.write_text(commit)
+            return False
+        if changes := self.repository.changes(commit, step.inputs) or self.repository.touched(began_ns, step.inputs):
+            return refuse(step, f"not recorded, because of changes while it ran: {summarize(changes)}")
+        self.record.set(step.name, Pass(commit, (time.time_ns() - began_ns) // 10**9))
+        return True
+
+    def build_packages(self) -> bool:
+        stamp = self.packaged / "commit"
+        stamp.unlink(missing_ok=True)
+        has_passed = self.execute_and_record(PACKAGES)
+        if has_passed:
+            stamp.write_text(self.record.read()[PACKAGES.name].commit)
+        return has_passed
 
     def has_packages(self) -> bool:
         """The record cannot tell, because it is shared with other checkouts."""
         stamp = self.packaged / "commit"
-        return stamp.exists() and not self.repository.changes(stamp.read_text(), PACKAGES.inputs)
-
-    def ensure_packages(self) -> bool:
-        with (self.packaged / "lock").open("w") as lock:
-            fcntl.flock(lock, fcntl.LOCK_EX)
-            if not self.has_packages():
-                self.run(PACKAGES)
-            return self.has_packages()
+        return stamp.exists() and not self.repository.changes(stamp.read_text(), (PROGRAMS, PACKAGING))
 
     def report(self) -> None:
         passes = self.record.read()
@@ -82,7 +95,9 @@ class Release:
 
 
 def execute(step: Step, packaged: Path) -> bool:
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(OVERRIDES)}
+    environment = {
+        name: value for name, value in os.environ.items() if name in ALLOWED or not name.startswith(OVERRIDES)
+    }
     if step.runs_packages or step == PACKAGES:
         environment["VARVE_PACKAGED"] = str(packaged)
     return subprocess.run([ROOT / ".ci/run", step.name], env=environment, check=False).returncode == 0
@@ -101,13 +116,13 @@ def main() -> None:
     packaged.mkdir(parents=True, exist_ok=True)
     release = Release(ROOT, packaged, execute)
     selected = [by_name[name] for name in options.steps] or STEPS
-    if not options.status:
-        for step in selected:
-            if options.steps or release.why_due(step):
-                release.run(step)
+    failed = set()
+    for step in [] if options.status else selected:
+        if (options.steps or release.why_due(step)) and not release.run(step):
+            failed.add(step)
     release.report()
-    if due := [step.name for step in selected if release.why_due(step)]:
-        sys.exit(f"still due: {' '.join(due)}")
+    if due := [step.name for step in selected if step in failed or release.why_due(step)]:
+        sys.exit(f"failed or still due: {' '.join(due)}")
 
 
 if __name__ == "__main__":

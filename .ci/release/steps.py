@@ -24,7 +24,7 @@ class Step:
 
 
 def on_packages(name: str, *inputs: Paths) -> Step:
-    return Step(name, (PROGRAMS, *inputs), runs_packages=True)
+    return Step(name, (PROGRAMS, only("packaging/release"), *inputs), runs_packages=True)
 
 
 def on_source(name: str, *inputs: Paths) -> Step:
@@ -35,34 +35,42 @@ def only(*patterns: str) -> Paths:
     return Paths(patterns, ("*.md",))
 
 
-SUITES = only("*/tests/*", "*/tests.rs", "dev/testkit/*")
+def pages(*names: str) -> Paths:
+    """The guide's pages whose commands a step runs."""
+    return Paths(tuple(f"docs/guide/src/{name}.md" for name in names))
+
+
+SUITES = only(*TESTS, "benches/*", "dev/*")
 DRILL = only("dev/drill/*")
-PACKAGES = on_source("packages", PROGRAMS, PACKAGING)
+PAGE_RUNNER = only("dev/xtask/src/pages*")
+# It names the previous release.
+PREVIOUS = only(".ci/install")
+PACKAGES = on_source("packages", PROGRAMS, PACKAGING, Paths(("README.md", "CHANGELOG.md")))
 
 STEPS = [
     PACKAGES,
-    on_packages("installed", PACKAGING, Paths(("packaging/installed/*",), ("*/upgrade.py", "*/ledger.py"))),
-    on_packages("upgrade", PACKAGING, only("packaging/installed/*")),
-    on_packages("bench_server", only("benches/driver/*", "benches/clients/*")),
-    on_source("bench_library", STORAGE, only("benches/db/*", "benches/shared/*")),
+    on_packages("installed", PACKAGING, pages("*"), Paths(("packaging/installed/*",), ("*/upgrade.py", "*/ledger.py"))),
+    on_packages("upgrade", PACKAGING, PREVIOUS, pages("production"), only("packaging/installed/*")),
+    on_packages("bench_server", PREVIOUS, only("benches/driver/*", "benches/clients/*", ".ci/release/benchmarks.py")),
+    on_source("bench_library", STORAGE, PREVIOUS, only("benches/db/*", "benches/shared/*", ".ci/release/benchmarks.py")),
     on_source("test", PROGRAMS, SUITES),
     on_source("test_slow", PROGRAMS, SUITES),
     on_source("test_lsm", PROGRAMS, SUITES),
     on_source("cluster_long", PROGRAMS, SUITES),
-    on_source("examples", PROGRAMS, Paths(("*/README.md",), ("dev/*", "docs/*", "benches/*", "packaging/*"))),
+    on_source("examples", PROGRAMS, PAGE_RUNNER, Paths(("*/README.md",), ("docs/*", "dev/*", "benches/*"))),
     on_packages("suite_long", only(".ci/suite*")),
     on_source("macos", PROGRAMS, SUITES),
     on_source("sim", PROGRAMS, only("dev/sim/*")),
     on_source("wine", STORAGE, only(".ci/wine")),
     on_source("wine_data", STORAGE, only(".ci/wine")),
-    on_source("readme_long", PROGRAMS, only(".ci/readme")),
-    on_packages("helm_long", only("packaging/helm/*", "packaging/kubernetes/*")),
-    on_source("kine", PROGRAMS),
+    on_source("readme_long", PROGRAMS, Paths(("README.md",)), only(".ci/readme", "benches/*", "*/examples/*")),
+    on_packages("helm_long", PAGE_RUNNER, pages("helm", "kubernetes"), only("packaging/helm/*", "packaging/kubernetes/*")),
+    on_source("kine", PROGRAMS, PAGE_RUNNER, pages("from-kine")),
     on_source("targets", STORAGE),
     on_source("wine_long", PROGRAMS, only(".ci/wine")),
     on_packages("powercut", only("dev/powercut/*")),
     on_packages("drill_remedies", DRILL),
-    on_packages("drill_long", DRILL),
+    on_packages("drill_long", DRILL, PREVIOUS),
     on_packages("disasters_long", DRILL),
     on_packages("requests_long", DRILL),
     on_source("robustness_long", PROGRAMS, only(".ci/robustness*")),

@@ -4,7 +4,9 @@ import json
 import re
 import subprocess
 import tempfile
+import time
 import unittest
+from collections.abc import Callable
 from pathlib import Path
 
 from benchmarks import Costs, Measurement, read_library_run, read_server_runs, regressions
@@ -21,15 +23,14 @@ class Recording(unittest.TestCase):
         self.release = Release(self.root, packaged, self.execute)
         self.executed: list[str] = []
         self.failing: set[str] = set()
-        self.written_meanwhile: str | None = None
+        self.meanwhile: Callable[[], object] = lambda: None
         self.release.repository.git("init", "--quiet")
         self.commit(".ci/release/passed.txt", "server/src/lib.rs", "mvcc/src/lib.rs")
         (self.root / ".ci/release/passed.txt").write_text("")
 
     def execute(self, step: Step, _: Path) -> bool:
         self.executed.append(step.name)
-        if self.written_meanwhile:
-            self.write(self.written_meanwhile)
+        self.meanwhile()
         return step.name not in self.failing
 
     def write(self, name: str) -> None:
@@ -55,8 +56,11 @@ class Recording(unittest.TestCase):
         names = {"packages", "upgrade", "drill_long", "targets", "test"}
         cases = {
             "docs/guide/src/backup.md": set(),
-            "CHANGELOG.md": set(),
-            "dev/drill/src/main.rs": {"drill_long"},
+            "CHANGELOG.md": {"packages"},
+            "docs/guide/src/production.md": {"upgrade"},
+            ".ci/install": {"upgrade", "drill_long"},
+            "packaging/release": {"packages", "upgrade", "drill_long"},
+            "dev/drill/src/main.rs": {"drill_long", "test"},
             "server/tests/it/main.rs": {"test"},
             "packaging/varve.service": {"packages", "upgrade"},
             "server/src/lib.rs": names - {"targets"},
@@ -66,7 +70,7 @@ class Recording(unittest.TestCase):
         }
         for changed, due in cases.items():
             with self.subTest(changed):
-                self.run_steps(*names)
+                self.run_steps(*sorted(names))
                 self.assertEqual(self.passed(), names)
                 self.commit(changed)
                 self.assertEqual(self.passed(), names - due)
@@ -78,9 +82,25 @@ class Recording(unittest.TestCase):
         self.assertEqual(self.passed(), {"targets"})
 
     def test_uncommitted_code_is_never_recorded(self) -> None:
-        self.written_meanwhile = "mvcc/src/new.rs"
+        self.meanwhile = lambda: self.write("mvcc/src/new.rs")
         self.run_steps("sim", "targets")
         self.assertEqual((self.executed, self.release.record.read()), (["sim"], {}))
+
+    def test_a_reverted_edit_is_noticed(self) -> None:
+        def edit_and_revert() -> None:
+            # File times come from a coarser clock.
+            time.sleep(0.05)
+            self.write("mvcc/src/lib.rs")
+            self.release.repository.git("checkout", "--quiet", "mvcc")
+
+        self.meanwhile = edit_and_revert
+        self.assertFalse(self.release.run(PACKAGES))
+        self.assertFalse(self.release.has_packages())
+
+    def test_a_step_that_cannot_run_fails_despite_an_earlier_pass(self) -> None:
+        self.run_steps("powercut")
+        self.write("packaging/varve.service")
+        self.assertFalse(self.release.run(BY_NAME["powercut"]))
 
     def test_a_pass_on_an_unknown_commit_is_due(self) -> None:
         self.release.record.path.write_text("sim 0123456789ab 1\n")

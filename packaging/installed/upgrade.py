@@ -61,6 +61,7 @@ class Upgrade(Hosts):
         OUTSIDE.run("ip address add 10.0.0.254/24 dev switch")
         self.start_members(f"backend: {engine}", *SHORT_LOG)
         first = self.hosts["a"]
+        self.assertEqual((first.root / "var/lib/varve/default/member/snap/lsm").is_dir(), engine == "lsm")
         previous = self.running_version(first)
         ledger = Ledger(list(ADDRESSES.values()), Path(f"{first.root}{TLS}"))
         self.addCleanup(ledger.stop)
