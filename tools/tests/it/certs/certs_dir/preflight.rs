@@ -30,7 +30,7 @@ fn etcd_takes_over_from_a_configuration_file() {
     let file = format!(
         r#"{{"name": "a", "data-dir": "a.data", "certs-dir": "tls", "advertise-host": "{a}:{CLIENT_PORT}",
             "initial-cluster": "{cluster}", "client-transport-security": {{"trusted-ca-file": "tls/ca.crt"}},
-            "discovery-fallback": "proxy", "experimental-max-learners": 2, "max-learners": 1}}"#
+            "discovery-fallback": "proxy", "experimental-memory-mlock": true, "memory-mlock": false}}"#
     );
     fs::write(pki.path("file"), file).unwrap();
     let report = run_preflight(&pki, "--offline --config-file=file");
@@ -82,12 +82,12 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
         ("name: ''", " --data-dir=.etcd"),
         ("cors: https://example.com", "--cors: etcd accepts only"),
         (
-            "experimental-max-learners: 2",
-            "--experimental-max-learners: etcd 3.7 rejects",
+            "experimental-memory-mlock: true",
+            "--experimental-memory-mlock: etcd 3.7 rejects",
         ),
         (
-            "experimental-max-learners: 2\nmax-learners: 3",
-            "flags: --listen-client-urls=http://127.0.0.1:7 --max-learners=3 ",
+            "experimental-memory-mlock: true\nmemory-mlock: true",
+            "flags: --listen-client-urls=http://127.0.0.1:7 --memory-mlock=true ",
         ),
         (
             "peer-transport-security: {allowed-cn: [a, b]}",
