@@ -4,7 +4,7 @@ use super::Breach;
 
 /// The most words of visible prose that each page may have.
 pub(super) const CAPS: [(&str, usize); 7] = [
-    ("README.md", 1250),
+    ("README.md", 1225),
     ("docs/guide/src/introduction.md", 218),
     ("docs/guide/src/first-steps.md", 403),
     ("docs/guide/src/from-etcd.md", 449),
