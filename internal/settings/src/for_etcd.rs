@@ -2,6 +2,8 @@
 //!
 //! The result is flags even for a file, because older releases silently ignore some of a file's TLS settings.
 
+use varve_syntax::parse_bool;
+
 use super::argv::{self, variable_of};
 use super::environment::Environment;
 use super::error::ConfigError;
@@ -10,6 +12,7 @@ use super::flags::{Flags, declaration};
 use super::known;
 use super::size::parse_signed_bytes;
 use super::syntax::Kind;
+use super::warning::Warning;
 
 /// The settings that etcd has too.
 #[derive(Debug, Default)]
@@ -20,12 +23,41 @@ pub struct CommandLine {
     pub omitted_keys: Vec<String>,
 }
 
-/// Converts settings that Varve has accepted. `path` is their configuration file, if they have one.
+impl CommandLine {
+    fn remove(&mut self, name: &str) -> Option<String> {
+        let position = self.flags.iter().position(|(given, _)| given == name)?;
+        Some(self.flags.remove(position).1)
+    }
+
+    fn set(&mut self, name: &str, value: String) {
+        self.remove(name);
+        self.flags.push((name.to_owned(), value));
+    }
+
+    /// Replaces etcd 3.4's logging flags with those that mean the same in every release.
+    fn use_common_log_flags(&mut self) {
+        if self.remove("debug").is_some() {
+            self.set("log-level", "debug".to_owned());
+        }
+        let outputs = self.remove("log-outputs");
+        if let Some(outputs) = outputs.or(self.remove("log-output")) {
+            self.set("log-outputs", outputs);
+            // 3.4's default logger supports only one standard stream.
+            self.set("logger", "zap".to_owned());
+        }
+    }
+}
+
+/// Converts settings that Varve has accepted with these `warnings`. It omits those that Varve ignores.
 pub fn command_line(
     args: &[String],
     environment: &Environment,
-    path: Option<&str>,
+    warnings: &[Warning],
 ) -> Result<CommandLine, ConfigError> {
+    let path = warnings.iter().find_map(|warning| match warning {
+        Warning::FromFile { path, .. } => Some(path.as_str()),
+        _ => None,
+    });
     let table = argv::table(&Flags::command());
     let (mut line, mut given) = (CommandLine::default(), Vec::new());
     let mut typed = argv::typed(args).spelled;
@@ -60,6 +92,7 @@ pub fn command_line(
         if known.name != *name && given.iter().any(is_current)
             || known::is_removed(name) && Flags::default().set(&known.name, value).is_err()
             || known.keeps && value.is_empty()
+            || warnings.iter().any(|warning| warning.skips(name))
         {
             continue;
         }
@@ -69,6 +102,7 @@ pub fn command_line(
         line.flags
             .extend(for_etcd(&known.name, value).map(|value| (name.clone(), value)));
     }
+    line.use_common_log_flags();
     Ok(line)
 }
 
@@ -76,8 +110,14 @@ pub fn command_line(
 fn for_etcd(name: &str, value: &str) -> Option<String> {
     let setting = declaration(name).filter(|setting| !setting.is_varve_only)?;
     // Each release lacks some of the settings that a file may list with their defaults.
-    let is_default = setting.default == Some(value)
-        && (value == "false" || setting.empty_key_is_default || known::is_removed(name));
+    let is_default = match (name, setting.default) {
+        (_, Some("false")) | ("debug", _) => parse_bool(value) == Ok(false),
+        // This is 3.5's default, and the other releases reject it.
+        ("v2-deprecation", _) => value == "not-yet",
+        (_, default) => {
+            default == Some(value) && (setting.empty_key_is_default || known::is_removed(name))
+        }
+    };
     // etcd reads an empty list flag as one empty item.
     let is_empty = is_unset(name, value, true);
     // v2 discovery has no effect on a member with data.

@@ -47,6 +47,17 @@ impl Warning {
     pub fn skipped(setting: &str, reason: &str) -> Self {
         Self::Unwise(format!("ignoring {setting}: {reason}"))
     }
+
+    /// Whether this says that the flag's value is ignored, as the warnings from `skipped` do.
+    pub(crate) fn skips(&self, flag: &str) -> bool {
+        match self {
+            Self::Missing(name) => name == flag,
+            Self::Unwise(text) => text.strip_prefix("ignoring ").is_some_and(|setting| {
+                setting.trim_start_matches('-').split([':', '=']).next() == Some(flag)
+            }),
+            _ => false,
+        }
+    }
 }
 
 impl fmt::Display for Warning {

@@ -11,14 +11,10 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
     if config.implied_flags.is_empty() && config.join.is_none() {
         return;
     }
-    let file = warnings.iter().find_map(|warning| match warning {
-        Warning::FromFile { path, .. } => Some(path.as_str()),
-        _ => None,
-    });
     let CommandLine {
         mut flags,
         omitted_keys,
-    } = match command_line(args, &Environment::of_process(), file) {
+    } = match command_line(args, &Environment::of_process(), warnings) {
         Ok(line) => line,
         Err(error) => return report.warning(error),
     };
@@ -70,7 +66,9 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
 fn limit_in_etcd(name: &str, value: &str) -> Option<&'static str> {
     let is_url = |origin| Url::parse(origin).is_ok();
     if is_removed(name) {
-        Some("etcd 3.7 rejects this flag, so omit it there or use its replacement")
+        Some(
+            "etcd 3.7 rejects this flag, and 3.5 or 3.6 may too; omit it there or use its replacement",
+        )
     } else if name == "cors" && value != "*" && !value.split(',').all(is_url) {
         Some("etcd accepts only '*', or origins with a scheme and a port")
     } else if name.contains("-cert-allowed-") && value.contains(',') {

@@ -128,6 +128,72 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
     }
 }
 
+/// Keys that outlive the etcd release that they were written for, and the flags that they must become.
+const LEFTOVER_KEYS: [(&str, &str); 8] = [
+    ("debug: false\nv2-deprecation: not-yet", ""),
+    ("logger: capnslog", ""),
+    ("log-level: warn\ndebug: true", "--log-level=debug "),
+    ("log-output: [stderr]", "--log-outputs=stderr --logger=zap "),
+    (
+        "log-outputs: [etcd.txt]\nlogger: capnslog",
+        "--log-outputs=etcd.txt --logger=zap ",
+    ),
+    ("enable-v2: true\ncompat-version: '3.7'", ""),
+    (
+        "auto-compaction-mode: ''\nauto-compaction-retention: '1'",
+        "",
+    ),
+    ("discovery: https://example.invalid/token", ""),
+];
+
+/// The flags for a new single member whose file also has `keys`.
+fn flags_for_keys(pki: &Pki, ip: Ipv4Addr, keys: &str) -> String {
+    let own = format!("name: a\ncerts-dir: tls\nadvertise-host: {ip}:{CLIENT_PORT}");
+    fs::write(pki.path("file"), format!("{own}\n{keys}")).unwrap();
+    let report = run_preflight(pki, "--offline --config-file=file");
+    let (_, printed) = report.split_once("equivalent etcd flags: ").expect(&report);
+    printed.lines().next().unwrap().to_owned()
+}
+
+#[test]
+fn preflight_omits_or_replaces_leftover_keys() {
+    let pki = Pki::new();
+    let ip = pki.member("a");
+    let plain = flags_for_keys(&pki, ip, "");
+    for (keys, expected) in LEFTOVER_KEYS {
+        let flags = flags_for_keys(&pki, ip, keys);
+        assert!(flags.contains(expected), "{keys}: {flags}");
+        assert_eq!(flags.replacen(expected, "", 1), plain, "{keys}");
+    }
+    let gate = "feature-gates: InitialCorruptCheck=false\nexperimental-initial-corrupt-check: true";
+    assert!(!flags_for_keys(&pki, ip, gate).contains("experimental"));
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 to 3.7 (VARVE_ETCD34, VARVE_ETCD_DIR, VARVE_ETCD36, VARVE_ETCD37)"]
+fn every_etcd_starts_with_the_flags_for_leftover_keys() {
+    let (_permit, pki) = (ClusterPermit::acquire(), Pki::new());
+    let ip = pki.member("a");
+    let etcds = [
+        required_path("VARVE_ETCD34"),
+        required_path("VARVE_ETCD_DIR").join("etcd"),
+        required_path("VARVE_ETCD36"),
+        required_path("VARVE_ETCD37"),
+    ];
+    for (keys, _) in LEFTOVER_KEYS {
+        // A new member starts its first election sooner with these.
+        let flags =
+            flags_for_keys(&pki, ip, keys) + " --heartbeat-interval=10 --election-timeout=100";
+        for etcd in &etcds {
+            let process = pki.spawn(etcd, "etcd", &flags);
+            let what = format!("a write to {} {flags}", etcd.display());
+            wait_for(&what, || pki.dir_ctl(ip, "put key value").ok());
+            drop(process);
+            fs::remove_dir_all(pki.path("a.etcd")).unwrap();
+        }
+    }
+}
+
 #[test]
 fn a_secrets_file_name_is_no_member_name() {
     let pki = Pki::new();
