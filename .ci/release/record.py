@@ -6,6 +6,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from fnmatch import fnmatch
 from pathlib import Path
+from typing import TextIO
 
 HEADER = "# Written by `.ci/run release`: the step, the commit on which it passed, and its duration in seconds."
 
@@ -54,20 +55,26 @@ class Pass:
     seconds: int
 
 
+def parse(file: TextIO) -> dict[str, Pass]:
+    file.seek(0)
+    rows = (line.split() for line in file if line.strip() and not line.startswith("#"))
+    return {step: Pass(commit, int(seconds)) for step, commit, seconds in rows}
+
+
 class Record:
     def __init__(self, path: Path) -> None:
         self.path = path
 
     def read(self) -> dict[str, Pass]:
-        lines = self.path.read_text().splitlines() if self.path.exists() else []
-        rows = (line.split() for line in lines if line.strip() and not line.startswith("#"))
-        return {step: Pass(commit, int(seconds)) for step, commit, seconds in rows}
+        with self.path.open("a+") as file:
+            fcntl.flock(file, fcntl.LOCK_SH)
+            return parse(file)
 
     def set(self, step: str, result: Pass | None) -> None:
         """Replaces or removes one step's line. Other steps may be running in other processes."""
-        with self.path.open("a") as file:
+        with self.path.open("a+") as file:
             fcntl.flock(file, fcntl.LOCK_EX)
-            passes = {**self.read(), step: result}
+            passes = {**parse(file), step: result}
             lines = [f"{name:16} {it.commit} {it.seconds}" for name, it in sorted(passes.items()) if it]
             file.truncate(0)
             file.write("\n".join([HEADER, *lines]) + "\n")

@@ -15,8 +15,8 @@ from steps import PACKAGES, PACKAGING, PROGRAMS, STEPS, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 # Such variables can make a step test less, or test other binaries. `.ci/install` provides those that a step needs.
-OVERRIDES = ("VARVE_", "CARGO_PROFILE_", "RUSTFLAGS", "CARGO_ENCODED_RUSTFLAGS", "PROPTEST_")
-ALLOWED = ("VARVE_GOLDEN", "VARVE_GLIBC_LICENSES", "VARVE_BENCH_DIR")
+OVERRIDES = ("VARVE_", "PROPTEST_", "RUSTFLAGS", "CARGO_BUILD_", "CARGO_ENCODED_", "CARGO_PROFILE_", "CARGO_TARGET_")
+ALLOWED = ("VARVE_GOLDEN", "VARVE_GLIBC_LICENSES", "VARVE_BENCH_DIR", "CARGO_BUILD_JOBS", "CARGO_TARGET_DIR")
 
 
 def summarize(paths: list[str]) -> str:
@@ -38,15 +38,23 @@ class Release:
         self.execute = execute
 
     def why_due(self, step: Step) -> str | None:
-        passed = self.record.read().get(step.name)
+        return self.why_not_current(step, self.record.read().get(step.name))
+
+    def why_not_current(self, step: Step, passed: Pass | None) -> str | None:
         if not passed:
             return "no pass is recorded"
         changes = self.repository.changes(passed.commit, step.inputs)
         return f"changed since {passed.commit}: {summarize(changes)}" if changes else None
 
+    def must_run(self, step: Step) -> bool:
+        """A release ends with its packages, even if they were first built in another checkout."""
+        return bool(self.why_due(step)) or (step == PACKAGES and not self.has_packages())
+
     def run(self, step: Step) -> bool:
         """Returns whether a pass was recorded."""
         with (self.packaged / "lock").open("w") as lock:
+            # The step keeps the lock if this process is killed.
+            os.set_inheritable(lock.fileno(), True)
             # Steps share the packages, and a build replaces them.
             if step == PACKAGES:
                 fcntl.flock(lock, fcntl.LOCK_EX)
@@ -68,6 +76,8 @@ class Release:
         # A failure or an interruption outweighs an earlier pass.
         self.record.set(step.name, None)
         if not self.execute(step, self.packaged):
+            # A concurrent run of this step may have passed.
+            self.record.set(step.name, None)
             return False
         if changes := self.repository.changes(commit, step.inputs) or self.repository.touched(began_ns, step.inputs):
             return refuse(step, f"not recorded, because of changes while it ran: {summarize(changes)}")
@@ -90,7 +100,7 @@ class Release:
     def report(self) -> None:
         passes = self.record.read()
         for step in STEPS:
-            reason = self.why_due(step)
+            reason = self.why_not_current(step, passes.get(step.name))
             print(f"{step.name:16}", f"due: {reason}" if reason else f"passed on {passes[step.name].commit}")
 
 
@@ -100,7 +110,7 @@ def execute(step: Step, packaged: Path) -> bool:
     }
     if step.runs_packages or step == PACKAGES:
         environment["VARVE_PACKAGED"] = str(packaged)
-    return subprocess.run([ROOT / ".ci/run", step.name], env=environment, check=False).returncode == 0
+    return subprocess.run([ROOT / ".ci/run", step.name], env=environment, close_fds=False, check=False).returncode == 0
 
 
 def main() -> None:
@@ -118,7 +128,7 @@ def main() -> None:
     selected = [by_name[name] for name in options.steps] or STEPS
     failed = set()
     for step in [] if options.status else selected:
-        if (options.steps or release.why_due(step)) and not release.run(step):
+        if (options.steps or release.must_run(step)) and not release.run(step):
             failed.add(step)
     release.report()
     if due := [step.name for step in selected if step in failed or release.why_due(step)]:

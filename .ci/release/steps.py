@@ -41,7 +41,11 @@ def pages(*names: str) -> Paths:
 
 
 SUITES = only(*TESTS, "benches/*", "dev/*")
-DRILL = only("dev/drill/*")
+STORAGE_AND_TESTS = only(*STORAGE_CRATES)
+DRILL = Paths(("dev/drill/*", *pages("production", "reference/varve").include), ("*/README.md",))
+CROSS_BUILD = only(".ci/check-target", ".ci/sysroot")
+WINE = only(".ci/wine", ".ci/sysroot", "dev/released/*")
+BENCHMARKS = ".ci/release/benchmarks.py"
 PAGE_RUNNER = only("dev/xtask/src/pages*")
 # It names the previous release.
 PREVIOUS = only(".ci/install")
@@ -51,23 +55,22 @@ STEPS = [
     PACKAGES,
     on_packages("installed", PACKAGING, pages("*"), Paths(("packaging/installed/*",), ("*/upgrade.py", "*/ledger.py"))),
     on_packages("upgrade", PACKAGING, PREVIOUS, pages("production"), only("packaging/installed/*")),
-    on_packages("bench_server", PREVIOUS, only("benches/driver/*", "benches/clients/*", ".ci/release/benchmarks.py")),
-    on_source("bench_library", STORAGE, PREVIOUS, only("benches/db/*", "benches/shared/*", ".ci/release/benchmarks.py")),
-    on_source("test", PROGRAMS, SUITES),
-    on_source("test_slow", PROGRAMS, SUITES),
+    on_packages("bench_server", PREVIOUS, only("benches/run", "benches/driver/*", "benches/clients/*", BENCHMARKS)),
+    on_source("bench_library", STORAGE, PREVIOUS, only("benches/db/*", "benches/shared/*", BENCHMARKS)),
+    on_source("test", PROGRAMS, SUITES, pages("*"), Paths(("*/README.md",))),
+    on_source("test_slow", PROGRAMS, SUITES, pages("forensics")),
     on_source("test_lsm", PROGRAMS, SUITES),
     on_source("cluster_long", PROGRAMS, SUITES),
     on_source("examples", PROGRAMS, PAGE_RUNNER, Paths(("*/README.md",), ("docs/*", "dev/*", "benches/*"))),
     on_packages("suite_long", only(".ci/suite*")),
-    on_source("macos", PROGRAMS, SUITES),
+    on_source("macos", PROGRAMS, SUITES, CROSS_BUILD),
     on_source("sim", PROGRAMS, only("dev/sim/*")),
-    on_source("wine", STORAGE, only(".ci/wine")),
-    on_source("wine_data", STORAGE, only(".ci/wine")),
+    on_source("wine", STORAGE_AND_TESTS, WINE),
     on_source("readme_long", PROGRAMS, Paths(("README.md",)), only(".ci/readme", "benches/*", "*/examples/*")),
     on_packages("helm_long", PAGE_RUNNER, pages("helm", "kubernetes"), only("packaging/helm/*", "packaging/kubernetes/*")),
     on_source("kine", PROGRAMS, PAGE_RUNNER, pages("from-kine")),
-    on_source("targets", STORAGE),
-    on_source("wine_long", PROGRAMS, only(".ci/wine")),
+    on_source("targets", STORAGE_AND_TESTS, CROSS_BUILD),
+    on_source("wine_long", PROGRAMS, STORAGE_AND_TESTS, WINE, CROSS_BUILD, only("client/examples/*")),
     on_packages("powercut", only("dev/powercut/*")),
     on_packages("drill_remedies", DRILL),
     on_packages("drill_long", DRILL, PREVIOUS),

@@ -1,17 +1,23 @@
 """Tests which steps are due, and which benchmark results count as regressions."""
 
 import json
+import os
 import re
 import subprocess
 import tempfile
 import time
 import unittest
 from collections.abc import Callable
+from contextlib import redirect_stdout
+from io import StringIO
+from itertools import chain, repeat
 from pathlib import Path
+from unittest import mock
 
 from benchmarks import Costs, Measurement, read_library_run, read_server_runs, regressions
-from release import ROOT, Release
-from steps import PACKAGES, STEPS, Step
+from record import Pass
+from release import ROOT, Release, execute
+from steps import DRILL, PACKAGES, STEPS, Step
 
 BY_NAME = {step.name: step for step in STEPS}
 
@@ -55,13 +61,15 @@ class Recording(unittest.TestCase):
     def test_a_change_makes_only_the_steps_that_it_affects_due(self) -> None:
         names = {"packages", "upgrade", "drill_long", "targets", "test"}
         cases = {
-            "docs/guide/src/backup.md": set(),
+            "docs/ARCHITECTURE.md": set(),
+            "docs/guide/src/backup.md": {"test"},
             "CHANGELOG.md": {"packages"},
-            "docs/guide/src/production.md": {"upgrade"},
+            "docs/guide/src/production.md": {"upgrade", "drill_long", "test"},
             ".ci/install": {"upgrade", "drill_long"},
             "packaging/release": {"packages", "upgrade", "drill_long"},
             "dev/drill/src/main.rs": {"drill_long", "test"},
             "server/tests/it/main.rs": {"test"},
+            "wal/tests/it/main.rs": {"test", "targets"},
             "packaging/varve.service": {"packages", "upgrade"},
             "server/src/lib.rs": names - {"targets"},
             "new crate/src/\u00e9.rs": names - {"targets"},
@@ -80,6 +88,45 @@ class Recording(unittest.TestCase):
         self.failing = {"sim"}
         self.run_steps("sim")
         self.assertEqual(self.passed(), {"targets"})
+
+    def test_a_failure_removes_a_concurrent_pass(self) -> None:
+        self.failing = {"sim"}
+        self.meanwhile = lambda: self.release.record.set("sim", Pass(self.release.repository.head(), 1))
+        self.run_steps("sim")
+        self.assertEqual(self.passed(), set())
+
+    def test_the_report_reads_the_record_once(self) -> None:
+        reads = chain([{}], repeat({"sim": Pass(self.release.repository.head(), 1)}))
+        with mock.patch.object(self.release.record, "read", side_effect=reads), redirect_stdout(StringIO()) as output:
+            self.release.report()
+        self.assertNotIn("passed on", output.getvalue())
+
+    def test_missing_packages_are_built_despite_a_pass(self) -> None:
+        self.run_steps("packages")
+        self.assertFalse(self.release.must_run(PACKAGES))
+        (self.release.packaged / "commit").unlink()
+        self.assertTrue(self.release.must_run(PACKAGES))
+
+    def test_a_step_inherits_the_lock_but_no_overrides(self) -> None:
+        seen = self.release.packaged / "seen"
+        script = self.root / ".ci/run"
+        script.write_text(f"#!/bin/sh\nexec > {seen}\nenv\nreadlink /proc/$$/fd/*\nexit 0\n")
+        script.chmod(0o755)
+        self.release.execute = execute
+        dropped = ["VARVE_DRILL_SEEDS", "RUSTFLAGS", "CARGO_BUILD_TARGET", "CARGO_TARGET_X_RUNNER"]
+        variables = dict.fromkeys([*dropped, "CARGO_TARGET_DIR"], "1")
+        with mock.patch("release.ROOT", self.root), mock.patch.dict(os.environ, variables):
+            self.assertTrue(self.release.run(PACKAGES))
+        lines = seen.read_text().splitlines()
+        self.assertEqual([name for name in variables if f"{name}=1" in lines], ["CARGO_TARGET_DIR"])
+        self.assertIn(str(self.release.packaged.resolve() / "lock"), lines)
+
+    def test_a_page_that_the_drill_includes_is_its_input(self) -> None:
+        sources = (file for file in (ROOT / "dev/drill/src").rglob("*.rs"))
+        code = "".join(file.read_text().partition("#[cfg(test)]\nmod tests {")[0] for file in sources)
+        included = re.findall(r'include_str!\("[./]+(docs/[^"]+)', code)
+        self.assertTrue(included)
+        self.assertEqual([page for page in included if page not in DRILL], [])
 
     def test_uncommitted_code_is_never_recorded(self) -> None:
         self.meanwhile = lambda: self.write("mvcc/src/new.rs")
