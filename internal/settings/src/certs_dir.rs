@@ -121,7 +121,9 @@ fn listen(advertised: &Url) -> Url {
 fn tls(flags: &Flags, dir: &Path) -> Result<Implied, String> {
     let is_unset = |value: &Option<String>| given(value.as_ref()).is_none();
     let path = |path: &Path| path.display().to_string();
-    let (has_client, has_peer) = (!flags.auto_tls(), !flags.peer_auto_tls());
+    // A named certificate overrides auto TLS, which must then not turn off authentication either.
+    let has_client = !flags.auto_tls() || !is_unset(&flags.cert_file);
+    let has_peer = !flags.peer_auto_tls() || !is_unset(&flags.peer_cert_file);
     let needs_client = has_client && is_unset(&flags.cert_file) && is_unset(&flags.key_file);
     let needs_peer = has_peer && is_unset(&flags.peer_cert_file) && is_unset(&flags.peer_key_file);
 

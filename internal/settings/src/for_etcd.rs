@@ -38,6 +38,8 @@ impl CommandLine {
     fn use_common_log_flags(&mut self) {
         if self.remove("debug").is_some() {
             self.set("log-level", "debug".to_owned());
+            // In 3.4, the level alone does not enable profiling.
+            self.set("enable-pprof", "true".to_owned());
         }
         let outputs = self.remove("log-outputs");
         if let Some(outputs) = outputs.or(self.remove("log-output")) {
@@ -109,6 +111,15 @@ pub fn command_line(
 /// The value in etcd's syntax, or `None` if etcd does not need the setting.
 fn for_etcd(name: &str, value: &str) -> Option<String> {
     let setting = declaration(name).filter(|setting| !setting.is_varve_only)?;
+    let value = &*match setting.kind {
+        // Varve ignores spaces around items, and empty items. etcd does not.
+        Kind::Texts => {
+            let items = value.split(',').map(str::trim);
+            let items: Vec<_> = items.filter(|item| !item.is_empty()).collect();
+            items.join(",")
+        }
+        _ => value.to_owned(),
+    };
     // Each release lacks some of the settings that a file may list with their defaults.
     let is_default = match (name, setting.default) {
         (_, Some("false")) | ("debug", _) => parse_bool(value) == Ok(false),

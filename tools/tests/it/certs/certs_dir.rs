@@ -390,6 +390,20 @@ fn explicit_flags_win() {
 }
 
 #[test]
+fn an_ignored_auto_tls_does_not_turn_off_authentication() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=10.0.0.1");
+    let line = "--certs-dir=DIR --advertise-host=10.0.0.1 --auto-tls --cert-file=DIR/a.crt --key-file=DIR/a.key \
+                --peer-auto-tls --peer-cert-file=DIR/a.crt --peer-key-file=DIR/a.key";
+    let config = pki.parse(line, &[]).unwrap().config;
+    let (client, peer) = (config.client_tls.unwrap(), config.peer_tls.unwrap());
+    assert_eq!(peer.allowed_hostnames, [MEMBER_HOST]);
+    for files in [client, peer] {
+        assert_eq!(files.trusted_ca, Some(pki.path("tls/ca.crt")));
+    }
+}
+
+#[test]
 fn one_variable_alone_is_not_meant_for_varve() {
     let pki = Pki::new();
     pki.certs("create tls --member a=10.0.0.1");

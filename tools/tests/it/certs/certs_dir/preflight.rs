@@ -132,8 +132,14 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
 const LEFTOVER_KEYS: [(&str, &str); 8] = [
     ("debug: false\nv2-deprecation: not-yet", ""),
     ("logger: capnslog", ""),
-    ("log-level: warn\ndebug: true", "--log-level=debug "),
-    ("log-output: [stderr]", "--log-outputs=stderr --logger=zap "),
+    (
+        "log-level: warn\ndebug: true",
+        "--log-level=debug --enable-pprof=true ",
+    ),
+    (
+        "log-output: ['stderr, a.txt ,']",
+        "--log-outputs=stderr,a.txt --logger=zap ",
+    ),
     (
         "log-outputs: [etcd.txt]\nlogger: capnslog",
         "--log-outputs=etcd.txt --logger=zap ",
