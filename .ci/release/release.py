@@ -7,8 +7,10 @@ import os
 import subprocess
 import sys
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import TextIO
 
 from record import Pass, Record, Repository
 from steps import PACKAGES, PACKAGING, PROGRAMS, STEPS, Step
@@ -26,6 +28,15 @@ def summarize(paths: list[str]) -> str:
 def refuse(step: Step, reason: str) -> bool:
     print(f"{step.name}: {reason}", file=sys.stderr)
     return False
+
+
+@contextmanager
+def inherited_lock(path: Path) -> Iterator[TextIO]:
+    """A file to lock. A step keeps the lock if this process is killed, but its leftover processes do not."""
+    with path.open("w") as file:
+        os.set_inheritable(file.fileno(), True)
+        yield file
+        fcntl.flock(file, fcntl.LOCK_UN)
 
 
 class Release:
@@ -52,9 +63,7 @@ class Release:
 
     def run(self, step: Step) -> bool:
         """Returns whether a pass was recorded."""
-        with (self.packaged / "lock").open("w") as lock:
-            # The step keeps the lock if this process is killed.
-            os.set_inheritable(lock.fileno(), True)
+        with inherited_lock(self.packaged / "lock") as lock:
             # Steps share the packages, and a build replaces them.
             if step == PACKAGES:
                 fcntl.flock(lock, fcntl.LOCK_EX)

@@ -40,7 +40,7 @@ def pages(*names: str) -> Paths:
     return Paths(tuple(f"docs/guide/src/{name}.md" for name in names))
 
 
-SUITES = only(*TESTS, "benches/*", "dev/*")
+SUITES = only(*TESTS, "benches/*", "dev/*", "packaging/monitoring/*")
 STORAGE_AND_TESTS = only(*STORAGE_CRATES)
 DRILL = Paths(("dev/drill/*", *pages("production", "reference/varve").include), ("*/README.md",))
 CROSS_BUILD = only(".ci/check-target", ".ci/sysroot")

@@ -1,5 +1,6 @@
 """Tests which steps are due, and which benchmark results count as regressions."""
 
+import fcntl
 import json
 import os
 import re
@@ -8,7 +9,7 @@ import tempfile
 import time
 import unittest
 from collections.abc import Callable
-from contextlib import redirect_stdout
+from contextlib import ExitStack, redirect_stdout
 from io import StringIO
 from itertools import chain, repeat
 from pathlib import Path
@@ -70,6 +71,7 @@ class Recording(unittest.TestCase):
             "dev/drill/src/main.rs": {"drill_long", "test"},
             "server/tests/it/main.rs": {"test"},
             "wal/tests/it/main.rs": {"test", "targets"},
+            "packaging/monitoring/alerts.yml": {"packages", "upgrade", "test"},
             "packaging/varve.service": {"packages", "upgrade"},
             "server/src/lib.rs": names - {"targets"},
             "new crate/src/\u00e9.rs": names - {"targets"},
@@ -120,6 +122,16 @@ class Recording(unittest.TestCase):
         lines = seen.read_text().splitlines()
         self.assertEqual([name for name in variables if f"{name}=1" in lines], ["CARGO_TARGET_DIR"])
         self.assertIn(str(self.release.packaged.resolve() / "lock"), lines)
+
+    def test_a_leftover_process_does_not_keep_the_lock(self) -> None:
+        with ExitStack() as leftovers:
+            self.meanwhile = lambda: leftovers.enter_context(
+                subprocess.Popen(["cat"], stdin=subprocess.PIPE, close_fds=False)
+            )
+            self.run_steps("packages")
+            with (self.release.packaged / "lock").open() as lock:
+                # This raises BlockingIOError if the lock is held.
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
 
     def test_a_page_that_the_drill_includes_is_its_input(self) -> None:
         sources = (file for file in (ROOT / "dev/drill/src").rglob("*.rs"))
