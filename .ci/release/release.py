@@ -32,11 +32,13 @@ def refuse(step: Step, reason: str) -> bool:
 
 @contextmanager
 def inherited_lock(path: Path) -> Iterator[TextIO]:
-    """A file to lock. A step keeps the lock if this process is killed, but its leftover processes do not."""
+    """A file to lock. If this process is killed, the step and its children keep the lock until they end."""
     with path.open("w") as file:
         os.set_inheritable(file.fileno(), True)
-        yield file
-        fcntl.flock(file, fcntl.LOCK_UN)
+        try:
+            yield file
+        finally:
+            fcntl.flock(file, fcntl.LOCK_UN)
 
 
 class Release:
