@@ -10,6 +10,7 @@ use varve_syntax::Url;
 use varve_tls::directory::{self, Credentials, MEMBER_HOST};
 
 use crate::flags::Flags;
+use crate::syntax::items;
 
 const DEFAULT_CLIENT_PORT: u16 = 2379;
 
@@ -164,7 +165,9 @@ fn tls(flags: &Flags, dir: &Path) -> Result<Implied, String> {
         if flags.peer_client_cert_auth.is_none() {
             implied.push(("peer-client-cert-auth", true.to_string()));
         }
-        if is_unset(&flags.peer_cert_allowed_cn) && is_unset(&flags.peer_cert_allowed_hostname) {
+        let is_empty =
+            |list: &Option<String>| list.iter().flat_map(|list| items(list)).count() == 0;
+        if is_empty(&flags.peer_cert_allowed_cn) && is_empty(&flags.peer_cert_allowed_hostname) {
             let outgoing = given(flags.peer_client_cert_file.as_ref());
             for cert in peer_cert.as_deref().into_iter().chain(outgoing) {
                 check_member_host(cert)?;

@@ -11,7 +11,7 @@ use super::file::{self, is_unset};
 use super::flags::{Flags, declaration};
 use super::known;
 use super::size::parse_signed_bytes;
-use super::syntax::Kind;
+use super::syntax::{Kind, items};
 use super::warning::Warning;
 
 /// The settings that etcd has too.
@@ -38,6 +38,9 @@ impl CommandLine {
     fn use_common_log_flags(&mut self) {
         if self.remove("debug").is_some() {
             self.set("log-level", "debug".to_owned());
+        }
+        let is_debug = |(name, value): &(String, String)| name == "log-level" && value == "debug";
+        if self.flags.iter().any(is_debug) {
             // In 3.4, the level alone does not enable profiling.
             self.set("enable-pprof", "true".to_owned());
         }
@@ -111,14 +114,13 @@ pub fn command_line(
 /// The value in etcd's syntax, or `None` if etcd does not need the setting.
 fn for_etcd(name: &str, value: &str) -> Option<String> {
     let setting = declaration(name).filter(|setting| !setting.is_varve_only)?;
-    let value = &*match setting.kind {
-        // Varve ignores spaces around items, and empty items. etcd does not.
-        Kind::Texts => {
-            let items = value.split(',').map(str::trim);
-            let items: Vec<_> = items.filter(|item| !item.is_empty()).collect();
-            items.join(",")
-        }
-        _ => value.to_owned(),
+    // A file has these two lists as text.
+    let is_list = setting.kind == Kind::Texts || matches!(name, "cors" | "host-whitelist");
+    // Varve ignores spaces around items, and empty items. etcd does not.
+    let value = &*if is_list {
+        items(value).collect::<Vec<_>>().join(",")
+    } else {
+        value.to_owned()
     };
     // Each release lacks some of the settings that a file may list with their defaults.
     let is_default = match (name, setting.default) {

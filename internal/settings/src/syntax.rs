@@ -106,6 +106,13 @@ pub(crate) fn list(name: &'static str) -> Syntax<String> {
     }
 }
 
+/// The items of a comma-separated list, without spaces around them and without empty ones.
+pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
+    list.split(',')
+        .map(str::trim)
+        .filter(|item| !item.is_empty())
+}
+
 pub(crate) fn uint<T: TryFrom<u64>>(name: &'static str) -> Syntax<T> {
     syntax(name, Kind::Count, parse_uint)
 }

@@ -379,6 +379,8 @@ fn explicit_flags_win() {
     );
     assert!(peer.allowed_cns == ["x"] && peer.allowed_hostnames.is_empty());
     assert!(config("--peer-auto-tls").peer_tls.is_none());
+    let peer = config("--peer-cert-allowed-hostname=,").peer_tls.unwrap();
+    assert_eq!(peer.allowed_hostnames, [MEMBER_HOST]);
     for (more, has_ca) in [
         ("--trusted-ca-file=", true),
         ("--client-cert-auth=false", true),

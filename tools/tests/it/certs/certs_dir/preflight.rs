@@ -79,6 +79,11 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
             "quota-backend-bytes: 1GiB",
             "--quota-backend-bytes=1073741824 ",
         ),
+        (
+            "cors: 'http://a:1, http://b:1,'",
+            " --cors=http://a:1,http://b:1 ",
+        ),
+        ("host-whitelist: 'a, b'", " --host-whitelist=a,b "),
         ("name: ''", " --data-dir=.etcd"),
         ("cors: https://example.com", "--cors: etcd accepts only"),
         (
@@ -129,9 +134,10 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
 }
 
 /// Keys that outlive the etcd release that they were written for, and the flags that they must become.
-const LEFTOVER_KEYS: [(&str, &str); 8] = [
+const LEFTOVER_KEYS: [(&str, &str); 9] = [
     ("debug: false\nv2-deprecation: not-yet", ""),
     ("logger: capnslog", ""),
+    ("log-level: debug", "--log-level=debug --enable-pprof=true "),
     (
         "log-level: warn\ndebug: true",
         "--log-level=debug --enable-pprof=true ",
