@@ -160,7 +160,7 @@ const LEFTOVER_KEYS: [(&str, &str); 9] = [
 
 /// The flags for a new single member whose file also has `keys`.
 fn flags_for_keys(pki: &Pki, ip: Ipv4Addr, keys: &str) -> String {
-    let own = format!("name: a\ncerts-dir: tls\nadvertise-host: {ip}:{CLIENT_PORT}");
+    let own = format!("certs-dir: tls\nadvertise-host: {ip}:{CLIENT_PORT}");
     fs::write(pki.path("file"), format!("{own}\n{keys}")).unwrap();
     let report = run_preflight(pki, "--offline --config-file=file");
     let (_, printed) = report.split_once("equivalent etcd flags: ").expect(&report);
