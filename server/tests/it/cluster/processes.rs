@@ -203,12 +203,7 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
     let seat = 1;
     group.seats[seat].data_dir = disk.0.path().join("data");
     group.start_all();
-    let plan = Plan {
-        // The member stops only when it has used up its preallocated segments.
-        value_bytes: 200_000,
-        ..Plan::default()
-    };
-    let traffic = Traffic::start(group.urls(), plan);
+    let traffic = Traffic::start(group.urls(), Plan::default());
     for round in 0..if long() { 6 } else { 2 } {
         traffic.wait_progress(&group.urls());
         // It follows; then it leads.
@@ -219,11 +214,15 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
             group.ctl_at_last(&[0, 1, 2], &["move-leader", &id]);
         }
         disk.fill(1 << 20);
+        // The member stops only when it has used up its preallocated segments.
+        traffic.set_value_bytes(200_000);
         let status = group.seats[seat].wait_end();
         assert!(!status.success());
         let output = group.seats[seat].output();
         assert!(output.contains("No space left on device"), "{output}");
         traffic.wait_progress(&group.urls());
+        // Otherwise the data would grow with the time that restarts take, and outgrow the disk on a busy machine.
+        traffic.set_value_bytes(Plan::default().value_bytes);
         // The member has freed its preallocated WAL segment.
         disk.fill(1 << 20);
         // It does not come back while there is no space, and says why.

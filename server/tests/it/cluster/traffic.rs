@@ -68,6 +68,7 @@ pub(crate) struct Traffic {
 /// What the clients share.
 struct Shared {
     plan: Plan,
+    value_bytes: AtomicUsize,
     secure: Option<Secure>,
     began: Instant,
     urls: Mutex<Vec<String>>,
@@ -100,6 +101,7 @@ impl Traffic {
 
     fn start_with(urls: Vec<String>, plan: Plan, secure: Option<Secure>) -> Self {
         let shared = Arc::new(Shared {
+            value_bytes: AtomicUsize::new(plan.value_bytes),
             plan,
             secure,
             began: Instant::now(),
@@ -128,6 +130,11 @@ impl Traffic {
     /// The members are these from now on.
     pub(crate) fn set_urls(&self, urls: Vec<String>) {
         *self.shared.urls.lock().unwrap() = urls;
+    }
+
+    /// Changes the length of the values that clients write from now on.
+    pub(crate) fn set_value_bytes(&self, bytes: usize) {
+        self.shared.value_bytes.store(bytes, Ordering::SeqCst);
     }
 
     /// Lets the operations that are under way end, and begins none until [`Self::go_on`].

@@ -109,7 +109,8 @@ impl Mind {
     fn put(&mut self, key: Bytes, shared: &Shared) -> Write {
         self.puts += 1;
         let mut value = format!("{}/{}", self.number, self.puts);
-        let more = shared.plan.value_bytes.saturating_sub(value.len());
+        let length = shared.value_bytes.load(Ordering::SeqCst);
+        let more = length.saturating_sub(value.len());
         value.extend(std::iter::repeat_n('.', more));
         Write::Put {
             key,
