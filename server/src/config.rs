@@ -108,8 +108,8 @@ pub struct Config {
     pub peer_auto_tls: bool,
     /// TLS version and cipher suite limits, to be applied to generated certificates.
     pub(crate) tls_limits: varve_tls::TlsFiles,
-    /// The etcd flags that `--certs-dir`, `--advertise-host` and `--join` have set.
-    pub(crate) implied_flags: varve_settings::certs_dir::Implied,
+    /// The equivalent for etcd, if `--certs-dir`, `--join` or `--default-listen-all` stands for some of its flags.
+    pub(crate) etcd_command_line: Option<varve_settings::for_etcd::CommandLine>,
     pub(crate) origin: Origin,
     /// Whether the operator has chosen the advertised peer URLs. A default can follow the host's address, or a free port.
     pub(crate) has_fixed_peer_urls: bool,
@@ -298,10 +298,7 @@ pub enum Access {
 
 impl Access {
     fn parse(text: &str) -> Self {
-        let names: Vec<String> = text
-            .split(',')
-            .map(str::trim)
-            .filter(|n| !n.is_empty())
+        let names: Vec<String> = varve_settings::syntax::items(text)
             .map(str::to_owned)
             .collect();
         if names.is_empty() || names.iter().any(|name| name == "*") {

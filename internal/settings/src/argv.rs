@@ -21,8 +21,6 @@ use super::warning::Warning;
 pub(crate) struct Typed {
     /// What clap gets.
     pub args: Vec<String>,
-    /// The known flags under the names that were typed, and their values.
-    pub spelled: Vec<(String, String)>,
     pub end: End,
     pub warnings: Vec<Warning>,
     /// Every flag named, as it was.
@@ -80,7 +78,6 @@ pub(crate) fn typed(args: &[String]) -> Typed {
     let table = table(&Flags::command());
     let mut typed = Typed {
         args: Vec::new(),
-        spelled: Vec::new(),
         end: End::All,
         warnings: Vec::new(),
         given: BTreeSet::new(),
@@ -170,7 +167,6 @@ impl Typed {
                 }
             }
         } else if let Some(known) = table.get(name) {
-            self.spelled.push((name.to_owned(), value.clone()));
             self.warnings.extend(known.old_name(name));
             self.warnings.extend(Warning::if_empty(&known.name, &value));
             let flag = format!("--{}=", known.name);

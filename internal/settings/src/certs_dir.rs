@@ -15,21 +15,21 @@ use crate::syntax::items;
 const DEFAULT_CLIENT_PORT: u16 = 2379;
 
 /// Flag names without dashes, and their values.
-pub type Implied = Vec<(&'static str, String)>;
+type Implied = Vec<(&'static str, String)>;
 
-/// Sets the flags that the shorthands imply, and returns them.
-pub fn expand(flags: &mut Flags) -> Result<Implied, String> {
+/// Sets the flags that the shorthands imply. Returns whether there are any.
+pub fn expand(flags: &mut Flags) -> Result<bool, String> {
     let Some(dir) = given(flags.certs_dir.as_ref()).map(str::to_owned) else {
         return match given(flags.advertise_host.as_ref()) {
             Some(_) => Err("--advertise-host requires --certs-dir".to_owned()),
-            None => Ok(Implied::new()),
+            None => Ok(false),
         };
     };
     let urls = urls(flags)?;
     apply(flags, &urls)?;
     let tls = tls(flags, Path::new(&dir)).map_err(|cause| format!("--certs-dir {dir}: {cause}"))?;
     apply(flags, &tls)?;
-    Ok([urls, tls].concat())
+    Ok(!urls.is_empty() || !tls.is_empty())
 }
 
 /// Sets the flags.

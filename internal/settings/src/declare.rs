@@ -159,15 +159,36 @@ macro_rules! settings {
             pub overrides: Vec<String>,
             /// The error for an unsupported v2 option. It only applies if the v2 API is enabled.
             pub unsupported: Option<$crate::error::ConfigError>,
+            /// The same settings as text, for a rollback.
+            pub applied: $crate::for_etcd::Applied,
         }
 
         impl Flags {
             /// Parses `text` as the value of the flag `name`.
             pub fn set(&mut self, name: &str, text: &str) -> Result<(), String> {
-                match name.replace('-', "_").as_str() {
+                let for_etcd = match name.replace('-', "_").as_str() {
                     $($(stringify!($field) => $syntax.store(&mut self.$field, text),)*)*
                     _ => Err(format!("unknown setting {name}")),
+                }?;
+                self.applied.insert(name, for_etcd);
+                Ok(())
+            }
+
+            /// Drops a value that has no effect. etcd might apply or reject it, so a rollback omits it too.
+            pub fn unset(&mut self, name: &str) {
+                match name.replace('-', "_").as_str() {
+                    $($(stringify!($field) => self.$field = None,)*)*
+                    _ => unreachable!("unknown setting {name}"),
                 }
+                self.applied.remove(name);
+            }
+
+            /// Unsets a setting, and returns the warning about it.
+            #[must_use]
+            pub fn ignore(&mut self, name: &str, reason: &str) -> $crate::Warning {
+                self.unset(name);
+                let dashes = if self.inherited.contains(name) { "" } else { "--" };
+                $crate::Warning::skipped(&format!("{dashes}{name}"), reason)
             }
 
             $($($(

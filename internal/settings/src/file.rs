@@ -42,20 +42,12 @@ pub(super) fn load(
     typed: &Typed,
     environment: &Environment,
 ) -> Result<(Flags, Vec<Warning>), ConfigError> {
-    configure(path, &read_text(path)?, typed, environment)
-}
-
-fn read_text(path: &str) -> Result<String, ConfigError> {
     let unreadable = |e: &dyn std::fmt::Display| {
         ConfigError::Invalid(format!("failed to read the configuration file {path}: {e}"))
     };
     let text = std::fs::read(path).map_err(|e| unreadable(&e))?;
-    decode(&text).map_err(|e| unreadable(&e))
-}
-
-/// Reads the settings of the file at `path`, without checking their values.
-pub(super) fn read(path: &str) -> Result<settings::Settings, ConfigError> {
-    settings::read(&read_text(path)?).map_err(ConfigError::Invalid)
+    let text = decode(&text).map_err(|e| unreadable(&e))?;
+    configure(path, &text, typed, environment)
 }
 
 /// Whether a key's value stands for the default. `keeps` is set for a flag that ignores an empty value.

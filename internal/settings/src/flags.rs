@@ -12,8 +12,8 @@ use crate::gates::check_gates;
 use crate::pairs::Pairs;
 use crate::size::{parse_bytes, parse_signed_bytes, parse_size};
 use crate::syntax::{
-    BOOL, CONSOLE_MODE, COUNT, DAYS, DURATION, FILE_COUNT, INT, MIN_AGE, QUOTAS, RATES, URLS, list,
-    parsed, size, text, uint,
+    BOOL, CONSOLE_MODE, COUNT, DAYS, DURATION, FILE_COUNT, INT, MIN_AGE, QUOTAS, RATES, URLS,
+    comma_separated, list, parsed, size, text, uint,
 };
 
 settings! {
@@ -308,9 +308,9 @@ settings! {
         /// Accepted for compatibility; has no effect
         experimental_txn_mode_write_with_shared_buffer: bool, BOOL, hidden();
         /// Comma-separated origins allowed by CORS; * = any
-        cors: String = "*", text("ORIGINS");
+        cors: String = "*", comma_separated("ORIGINS");
         /// Comma-separated Host header values allowed in plaintext HTTP requests; * = any
-        host_whitelist: String = "*", text("HOSTS");
+        host_whitelist: String = "*", comma_separated("HOSTS");
         /// Enable the JSON gateway to the gRPC API under /v3/
         enable_grpc_gateway: bool = "true", BOOL;
         /// Enable the v2 API of etcd 3.5 and earlier

@@ -1,127 +1,109 @@
-//! Converts a member's flags, variables and configuration file to one command line for etcd.
+//! The settings that a member applies, as one command line for etcd.
 //!
-//! The result is flags even for a file, because older releases silently ignore some of a file's TLS settings.
+//! `Flags::set` records each value that it accepts, and `Flags::ignore` drops it, so this module need not know the
+//! sources or their precedence. The result is flags even for a file, because older releases silently ignore some of a
+//! file's TLS settings.
 
+use varve_client::Secret;
 use varve_syntax::parse_bool;
 
-use super::argv::{self, variable_of};
-use super::environment::Environment;
-use super::error::ConfigError;
-use super::file::{self, is_unset};
-use super::flags::{Flags, declaration};
+use super::declare::Declaration;
+use super::file::is_unset;
+use super::flags::declaration;
 use super::known;
-use super::size::parse_signed_bytes;
-use super::syntax::{Kind, items};
 use super::warning::Warning;
 
-/// The settings that etcd has too.
+/// The name and value of each setting in effect, in etcd's syntax.
 #[derive(Debug, Default)]
+pub struct Applied(Vec<(&'static str, Secret<String>)>);
+
+impl Applied {
+    pub(crate) fn insert(&mut self, name: &str, value: String) {
+        self.remove(name);
+        let setting = declaration(name).filter(|setting| !setting.is_varve_only);
+        self.0
+            .extend(setting.map(|setting| (&*setting.name, value.into())));
+    }
+
+    pub(crate) fn remove(&mut self, name: &str) {
+        self.0.retain(|(given, _)| *given != name);
+    }
+
+    /// `warnings` has the deprecated names that were used, and the file's unknown keys.
+    pub fn command_line(&self, warnings: &[Warning]) -> CommandLine {
+        let mut line = CommandLine::default();
+        for warning in warnings {
+            if let Warning::UnknownKey(key) = warning {
+                line.omitted_keys.push(key.clone());
+            }
+        }
+        for (name, value) in &self.0 {
+            let Some(setting) = declaration(name).filter(|setting| is_needed(setting, value))
+            else {
+                continue;
+            };
+            if setting.has_flag {
+                line.set(name, value);
+            } else {
+                line.omitted_keys.extend(setting.key.clone());
+            }
+        }
+        for warning in warnings {
+            if let Warning::OldName { given, current } = warning
+                && let Some((name, _)) = line.flags.iter_mut().find(|(name, _)| name == current)
+            {
+                name.clone_from(given);
+            }
+        }
+        line.use_common_log_flags();
+        line
+    }
+}
+
+/// The settings that etcd has too.
+#[derive(Clone, Debug, Default)]
 pub struct CommandLine {
     /// Names without dashes, and values. A name keeps its spelling, because older releases lack the current one.
-    pub flags: Vec<(String, String)>,
+    pub flags: Vec<(String, Secret<String>)>,
     /// The keys of the file that have no flag.
     pub omitted_keys: Vec<String>,
 }
 
 impl CommandLine {
-    fn remove(&mut self, name: &str) -> Option<String> {
-        let position = self.flags.iter().position(|(given, _)| given == name)?;
-        Some(self.flags.remove(position).1)
+    pub fn get(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.flags.iter().find(|(given, _)| given == name)?;
+        Some(value)
     }
 
-    fn set(&mut self, name: &str, value: String) {
+    pub fn set(&mut self, name: &str, value: &str) {
         self.remove(name);
-        self.flags.push((name.to_owned(), value));
+        self.flags.push((name.to_owned(), value.to_owned().into()));
+    }
+
+    fn remove(&mut self, name: &str) -> Option<Secret<String>> {
+        let position = self.flags.iter().position(|(given, _)| given == name)?;
+        Some(self.flags.remove(position).1)
     }
 
     /// Replaces etcd 3.4's logging flags with those that mean the same in every release.
     fn use_common_log_flags(&mut self) {
         if self.remove("debug").is_some() {
-            self.set("log-level", "debug".to_owned());
+            self.set("log-level", "debug");
         }
-        let is_debug = |(name, value): &(String, String)| name == "log-level" && value == "debug";
-        if self.flags.iter().any(is_debug) {
+        if self.get("log-level") == Some("debug") {
             // In 3.4, the level alone does not enable profiling.
-            self.set("enable-pprof", "true".to_owned());
+            self.set("enable-pprof", "true");
         }
-        let outputs = self.remove("log-outputs");
-        if let Some(outputs) = outputs.or(self.remove("log-output")) {
-            self.set("log-outputs", outputs);
+        if let Some(outputs) = self.remove("log-outputs").or(self.remove("log-output")) {
+            self.set("log-outputs", &outputs);
             // 3.4's default logger supports only one standard stream.
-            self.set("logger", "zap".to_owned());
+            self.set("logger", "zap");
         }
     }
 }
 
-/// Converts settings that Varve has accepted with these `warnings`. It omits those that Varve ignores.
-pub fn command_line(
-    args: &[String],
-    environment: &Environment,
-    warnings: &[Warning],
-) -> Result<CommandLine, ConfigError> {
-    let path = warnings.iter().find_map(|warning| match warning {
-        Warning::FromFile { path, .. } => Some(path.as_str()),
-        _ => None,
-    });
-    let table = argv::table(&Flags::command());
-    let (mut line, mut given) = (CommandLine::default(), Vec::new());
-    let mut typed = argv::typed(args).spelled;
-    if let Some(path) = path {
-        let read = file::read(path)?;
-        line.omitted_keys = read.unknown;
-        for setting in read.known {
-            if table.contains_key(setting.flag) {
-                given.push((setting.flag.to_owned(), setting.value));
-            } else if for_etcd(setting.flag, &setting.value).is_some() {
-                line.omitted_keys.push(setting.key);
-            }
-        }
-        typed.retain(|(name, _)| file::applies_with_file(name));
-    } else {
-        given.extend(table.keys().filter_map(|name| {
-            let variable = variable_of(name);
-            let (_, value) = environment
-                .variables
-                .iter()
-                .find(|(it, _)| *it == variable)?;
-            Some((name.clone(), value.clone()))
-        }));
-    }
-    given.extend(typed);
-
-    for (name, value) in &given {
-        let known = &table[name];
-        let is_current =
-            |(other, value): &(String, String)| *other == known.name && !value.is_empty();
-        // A file and the environment may have both spellings, and invalid values for removed settings.
-        if known.name != *name && given.iter().any(is_current)
-            || known::is_removed(name) && Flags::default().set(&known.name, value).is_err()
-            || known.keeps && value.is_empty()
-            || warnings.iter().any(|warning| warning.skips(name))
-        {
-            continue;
-        }
-        // The last value wins, except that etcd merges feature gates.
-        line.flags
-            .retain(|(earlier, _)| earlier != name || name == "feature-gates");
-        line.flags
-            .extend(for_etcd(&known.name, value).map(|value| (name.clone(), value)));
-    }
-    line.use_common_log_flags();
-    Ok(line)
-}
-
-/// The value in etcd's syntax, or `None` if etcd does not need the setting.
-fn for_etcd(name: &str, value: &str) -> Option<String> {
-    let setting = declaration(name).filter(|setting| !setting.is_varve_only)?;
-    // A file has these two lists as text.
-    let is_list = setting.kind == Kind::Texts || matches!(name, "cors" | "host-whitelist");
-    // Varve ignores spaces around items, and empty items. etcd does not.
-    let value = &*if is_list {
-        items(value).collect::<Vec<_>>().join(",")
-    } else {
-        value.to_owned()
-    };
+fn is_needed(setting: &Declaration, value: &str) -> bool {
+    let name = &*setting.name;
     // Each release lacks some of the settings that a file may list with their defaults.
     let is_default = match (name, setting.default) {
         (_, Some("false")) | ("debug", _) => parse_bool(value) == Ok(false),
@@ -135,11 +117,5 @@ fn for_etcd(name: &str, value: &str) -> Option<String> {
     let is_empty = is_unset(name, value, true);
     // v2 discovery has no effect on a member with data.
     let is_v2_discovery = known::is_removed(name) && name.starts_with("discovery");
-    if is_default || is_empty || is_v2_discovery || matches!(name, "config-file" | "version") {
-        return None;
-    }
-    Some(match parse_signed_bytes(value) {
-        Ok(bytes) if setting.kind == Kind::Size => bytes.to_string(),
-        _ => value.to_owned(),
-    })
+    !(is_default || is_empty || is_v2_discovery || matches!(name, "config-file" | "version"))
 }

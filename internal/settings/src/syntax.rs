@@ -8,6 +8,7 @@ use varve_syntax::{
 
 use crate::choices::ConsoleMode;
 use crate::pairs::{Pairs, parse_quotas, parse_rates};
+use crate::size::parse_signed_bytes;
 
 /// The type of a value in a configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,18 +38,21 @@ pub(crate) struct Syntax<T> {
     pub name: &'static str,
     pub kind: Kind,
     parse: Parser<T>,
+    /// Converts a valid value, where Varve accepts more than etcd does.
+    for_etcd: fn(&str) -> String,
     /// Combines the values of a repeated flag. Without it, the last value wins.
     pub merge: Option<fn(&mut T, T)>,
 }
 
 impl<T: Clone> Syntax<T> {
-    pub(crate) fn store(&self, given: &mut Option<T>, text: &str) -> Result<(), String> {
+    /// Returns the value in etcd's syntax.
+    pub(crate) fn store(&self, given: &mut Option<T>, text: &str) -> Result<String, String> {
         let value = (self.parse)(text)?;
         match (given.as_mut(), self.merge) {
             (Some(earlier), Some(merge)) => merge(earlier, value),
             _ => *given = Some(value),
         }
-        Ok(())
+        Ok((self.for_etcd)(text))
     }
 
     pub(crate) fn given_or(&self, given: Option<&T>, default: &str) -> T {
@@ -78,6 +82,7 @@ const fn syntax<T>(name: &'static str, kind: Kind, parse: Parser<T>) -> Syntax<T
         name,
         kind,
         parse,
+        for_etcd: str::to_owned,
         merge: None,
     }
 }
@@ -102,12 +107,20 @@ pub(crate) fn text<T: From<String>>(name: &'static str) -> Syntax<T> {
 pub(crate) fn list(name: &'static str) -> Syntax<String> {
     Syntax {
         kind: Kind::Texts,
+        ..comma_separated(name)
+    }
+}
+
+/// Comma-separated in a file too.
+pub(crate) fn comma_separated(name: &'static str) -> Syntax<String> {
+    Syntax {
+        for_etcd: |list| items(list).collect::<Vec<_>>().join(","),
         ..text(name)
     }
 }
 
 /// The items of a comma-separated list, without spaces around them and without empty ones.
-pub(crate) fn items(list: &str) -> impl Iterator<Item = &str> {
+pub fn items(list: &str) -> impl Iterator<Item = &str> {
     list.split(',')
         .map(str::trim)
         .filter(|item| !item.is_empty())
@@ -118,7 +131,12 @@ pub(crate) fn uint<T: TryFrom<u64>>(name: &'static str) -> Syntax<T> {
 }
 
 pub(crate) fn size<T>(parse: Parser<T>) -> Syntax<T> {
-    syntax("SIZE", Kind::Size, parse)
+    Syntax {
+        for_etcd: |text| {
+            parse_signed_bytes(text).map_or_else(|_| text.to_owned(), |bytes| bytes.to_string())
+        },
+        ..syntax("SIZE", Kind::Size, parse)
+    }
 }
 
 fn parse_file_count(text: &str) -> Result<usize, String> {

@@ -42,21 +42,9 @@ impl Warning {
         (flag == "join" && value.trim().is_empty()).then(|| Self::Unwise(text.to_owned()))
     }
 
-    /// A warning about a stale or unusable setting that is ignored.
-    #[doc(hidden)]
-    pub fn skipped(setting: &str, reason: &str) -> Self {
+    /// A warning about a stale or unusable setting that is ignored. For one that is already set, use `Flags::ignore`.
+    pub(crate) fn skipped(setting: &str, reason: &str) -> Self {
         Self::Unwise(format!("ignoring {setting}: {reason}"))
-    }
-
-    /// Whether this says that the flag's value is ignored, as the warnings from `skipped` do.
-    pub(crate) fn skips(&self, flag: &str) -> bool {
-        match self {
-            Self::Missing(name) => name == flag,
-            Self::Unwise(text) => text.strip_prefix("ignoring ").is_some_and(|setting| {
-                setting.trim_start_matches('-').split([':', '=']).next() == Some(flag)
-            }),
-            _ => false,
-        }
     }
 }
 

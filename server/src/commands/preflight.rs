@@ -183,10 +183,5 @@ fn check(run: Run, args: &Args, report: &mut Report) {
             .error(format!("failed to start the network checks: {error}"));
     }
     configuration::differences(&config, report.section("differences"));
-    rollback::report(
-        &config,
-        &args.etcd_flags,
-        &warnings,
-        report.section("rollback"),
-    );
+    rollback::report(&config, report.section("rollback"));
 }

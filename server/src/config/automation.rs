@@ -26,11 +26,7 @@ const NAMES: [&str; 7] = [
 
 impl Automation {
     pub(super) fn without(list: &str) -> Result<Self, ConfigError> {
-        let disabled: Vec<_> = list
-            .split(',')
-            .map(str::trim)
-            .filter(|name| !name.is_empty())
-            .collect();
+        let disabled: Vec<_> = varve_settings::syntax::items(list).collect();
         if let Some(unknown) = disabled.iter().find(|name| !NAMES.contains(name)) {
             return Err(ConfigError::Invalid(format!(
                 "unknown action {unknown:?} in --disable-actions: expected {}, separated by commas. Repairs and rejoins \

@@ -38,14 +38,14 @@ pub(crate) fn build(
     default_host: Option<IpAddr>,
     warnings: &mut Vec<Warning>,
 ) -> Result<Config, ConfigError> {
-    let mut implied_flags = certs_dir::expand(&mut flags).map_err(invalid)?;
-    implied_flags.extend(default_listen_all(&mut flags).map_err(invalid)?);
-    let features = features::read(&flags, warnings)?;
+    let mut has_shorthands = certs_dir::expand(&mut flags).map_err(invalid)?;
+    has_shorthands |= default_listen_all(&mut flags).map_err(invalid)?;
+    let features = features::read(&mut flags, warnings)?;
     let tracing = traces::read(&flags)?;
     let limits = limits::read(&flags)?;
     let mut tls = tls::read(&flags, warnings)?;
     let auth = auth::read(&flags, warnings)?;
-    let (enable_v2, v2_follows_release) = v2_api(&flags, warnings)?;
+    let (enable_v2, v2_follows_release) = v2_api(&mut flags, warnings)?;
     let listen_given = flags.listen_client_urls.is_some();
     let advertise_given = flags.advertise_client_urls.is_some();
     unset_empty_values(&mut flags);
@@ -112,8 +112,11 @@ pub(crate) fn build(
         return Err(ConfigError::Invalid("--auto-rejoin finds the cluster through --initial-cluster and cannot be used with discovery".to_owned()));
     }
     let join = join::read(&flags, discovery.is_some())?;
-    if join.is_some() && flags.initial_cluster_state() {
-        implied_flags.push(("initial-cluster-state", "existing".to_owned()));
+    if join.is_some() {
+        has_shorthands = true;
+        flags
+            .set("initial-cluster-state", "existing")
+            .map_err(invalid)?;
     }
     if let (Some(Discovery::Srv { domain, .. }), Some(peer)) = (&discovery, &mut tls.peer)
         && peer.trusted_ca.is_none()
@@ -130,7 +133,7 @@ pub(crate) fn build(
         Some(Ok(cluster)) => cluster,
         // etcd only parses the flag when it bootstraps a member.
         Some(Err(reason)) if has_wal(&data_dir, wal_dir.as_deref()) => {
-            warnings.push(Warning::skipped("--initial-cluster", &reason));
+            warnings.push(flags.ignore("initial-cluster", &reason));
             InitialCluster::default()
         }
         Some(Err(e)) => return Err(invalid(format!("invalid --initial-cluster: {e}"))),
@@ -155,6 +158,15 @@ pub(crate) fn build(
         Some(true) => LogLevel::Debug,
         _ => super::choices::parse_log_level(&flags.log_level())?,
     };
+    let auto_compaction = AutoCompaction::read(&mut flags, warnings)?;
+    let log_settings = [
+        &flags.log_level,
+        &flags.log_format,
+        &flags.log_outputs,
+        &flags.logger,
+    ];
+    let has_log_settings = flags.debug.is_some() || log_settings.into_iter().any(Option::is_some);
+    check_logger(&mut flags, warnings)?;
 
     Ok(Config {
         compat,
@@ -186,7 +198,7 @@ pub(crate) fn build(
             .map(PathBuf::from),
         peer_auto_tls: tls.auto_peer,
         tls_limits: tls.limits,
-        implied_flags,
+        etcd_command_line: has_shorthands.then(|| flags.applied.command_line(warnings)),
         origin: super::Origin {
             file: (flags.config_file.as_ref().filter(|_| flags.from_file)).map(PathBuf::from),
             overrides: flags.overrides.clone(),
@@ -249,7 +261,7 @@ pub(crate) fn build(
         initial_cluster,
         discovery,
         http_proxy,
-        initial_cluster_is_new: flags.initial_cluster_state() && join.is_none(),
+        initial_cluster_is_new: flags.initial_cluster_state(),
         join,
         initial_cluster_token: flags.initial_cluster_token(),
         strict_reconfig_check: flags.strict_reconfig_check(),
@@ -261,11 +273,7 @@ pub(crate) fn build(
         member_local_address,
         gates: features.gates,
         pre_vote: flags.pre_vote(),
-        auto_compaction: AutoCompaction::parse(
-            &flags.auto_compaction_mode(),
-            &flags.auto_compaction_retention(),
-            warnings,
-        )?,
+        auto_compaction,
         log_level,
         log_rotation: match flags.enable_log_rotation {
             Some(true) => Some(rotation(
@@ -275,20 +283,9 @@ pub(crate) fn build(
             _ => None,
         },
         log_outputs,
-        has_log_settings: flags.debug.is_some()
-            || [
-                &flags.log_level,
-                &flags.log_format,
-                &flags.log_outputs,
-                &flags.logger,
-            ]
-            .into_iter()
-            .any(Option::is_some),
+        has_log_settings,
         log_format: super::choices::parse_log_format(&flags.log_format())?,
-        metrics: {
-            check_logger(flags.logger.as_deref(), warnings)?;
-            MetricsLevel::parse(&flags.metrics(), warnings)
-        },
+        metrics: MetricsLevel::parse(&flags.metrics(), warnings),
         tracing,
         warning_unary_request_duration: flags.warning_unary_request_duration(),
         warning_apply_duration: flags.warning_apply_duration(),
@@ -319,15 +316,15 @@ pub(crate) fn build(
 }
 
 /// Applies `--default-listen-all`. Incomplete TLS settings select https too, so that they fail instead of serving plaintext.
-/// Returns the flags that it has set.
-fn default_listen_all(flags: &mut Flags) -> Result<certs_dir::Implied, String> {
+/// Returns whether it has set any flags.
+fn default_listen_all(flags: &mut Flags) -> Result<bool, String> {
     // The image passes the flag, and must not expose a member whose file relies on etcd's default.
     let is_beside_file = flags
         .overrides
         .iter()
         .any(|flag| flag == "default-listen-all");
     if !flags.default_listen_all() || is_beside_file || flags.listen_client_urls.is_some() {
-        return Ok(Vec::new());
+        return Ok(false);
     }
     let files = [
         &flags.cert_file,
@@ -352,7 +349,7 @@ fn default_listen_all(flags: &mut Flags) -> Result<certs_dir::Implied, String> {
         ));
     }
     certs_dir::apply(flags, &implied)?;
-    Ok(implied)
+    Ok(true)
 }
 
 fn invalid(text: impl Into<String>) -> ConfigError {
@@ -365,12 +362,13 @@ fn has_wal(data_dir: &Path, wal_dir: Option<&Path>) -> bool {
 }
 
 /// Returns whether a new cluster serves the v2 API, and whether the version of an existing cluster overrides that.
-fn v2_api(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<(bool, bool), ConfigError> {
+fn v2_api(flags: &mut Flags, warnings: &mut Vec<Warning>) -> Result<(bool, bool), ConfigError> {
     let decision = match flags.compat_version {
         _ if flags.enable_v2 != Some(true) => (false, false),
         _ if !flags.inherited.contains("enable-v2") => (true, false),
         Some(release) if release.has_v2_api() => (true, false),
         Some(_) => {
+            flags.unset("enable-v2");
             warnings.push(Warning::Missing("enable-v2".to_owned()));
             (false, false)
         }
@@ -432,15 +430,12 @@ fn check_timers(heartbeat_ms: u64, election_ms: u64) -> Result<(), ConfigError> 
     Ok(())
 }
 
-fn check_logger(logger: Option<&str>, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
-    match logger {
+fn check_logger(flags: &mut Flags, warnings: &mut Vec<Warning>) -> Result<(), ConfigError> {
+    match flags.logger.as_deref() {
         None | Some("zap") => Ok(()),
         // The default in etcd 3.4.
         Some("capnslog") => {
-            warnings.push(Warning::skipped(
-                "--logger=capnslog",
-                "logs are always written in zap's format",
-            ));
+            warnings.push(flags.ignore("logger", "logs are always written in zap's format"));
             Ok(())
         }
         Some(other) => Err(invalid(format!("unknown logger option {other:?}"))),

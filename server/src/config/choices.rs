@@ -3,6 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_settings::flags::Flags;
+use varve_settings::syntax::items;
 use varve_settings::{ConfigError, Warning};
 use varve_syntax::parse_duration;
 use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput};
@@ -49,11 +51,12 @@ pub enum AutoCompaction {
 }
 
 impl AutoCompaction {
-    pub(super) fn parse(
-        mode: &str,
-        retention: &str,
+    pub(super) fn read(
+        flags: &mut Flags,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
+        let mode = &*flags.auto_compaction_mode();
+        let retention = &*flags.auto_compaction_retention();
         if !matches!(mode, "periodic" | "revision" | "") {
             return Err(invalid(format!("unknown auto-compaction-mode {mode:?}")));
         }
@@ -70,8 +73,8 @@ impl AutoCompaction {
                 }
                 // etcd 3.4 and 3.5 accept an empty mode and never compact.
                 _ => {
-                    warnings.push(Warning::skipped(
-                        "--auto-compaction-retention",
+                    warnings.push(flags.ignore(
+                        "auto-compaction-retention",
                         "--auto-compaction-mode is empty",
                     ));
                     Self::Off
@@ -111,11 +114,7 @@ pub(super) fn parse_log_level(text: &str) -> Result<LogLevel, ConfigError> {
 
 pub(super) fn parse_log_outputs(text: &str) -> Result<Vec<LogOutput>, ConfigError> {
     let mut outputs = Vec::new();
-    let words: Vec<&str> = text
-        .split(',')
-        .map(str::trim)
-        .filter(|w| !w.is_empty())
-        .collect();
+    let words: Vec<&str> = items(text).collect();
     for word in &words {
         let output = match *word {
             "default" if words.len() > 1 => {

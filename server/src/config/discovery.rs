@@ -16,14 +16,11 @@ pub(super) fn drop_stale_v2(flags: &mut Flags, static_cluster: bool, warnings: &
         return;
     }
     for (name, value) in [
-        ("discovery", &mut flags.discovery),
-        ("discovery-proxy", &mut flags.discovery_proxy),
+        ("discovery", flags.discovery.clone()),
+        ("discovery-proxy", flags.discovery_proxy.clone()),
     ] {
-        if flags.inherited.contains(name) && given(value.take()).is_some() {
-            warnings.push(Warning::skipped(
-                name,
-                "another bootstrap method is configured",
-            ));
+        if flags.inherited.contains(name) && given(value).is_some() {
+            warnings.push(flags.ignore(name, "another bootstrap method is configured"));
         }
     }
 }

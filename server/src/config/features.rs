@@ -54,7 +54,10 @@ pub(super) struct Features {
 }
 
 /// Reads the flags.
-pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Features, ConfigError> {
+pub(super) fn read(
+    flags: &mut Flags,
+    warnings: &mut Vec<Warning>,
+) -> Result<Features, ConfigError> {
     let mut asked =
         named(flags.feature_gates.as_deref().unwrap_or_default()).map_err(ConfigError::Invalid)?;
     for (gate, flag, value) in [
@@ -91,10 +94,8 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Feature
     ] {
         let Some(value) = value else { continue };
         if asked.contains_key(&gate) && flags.inherited.contains(flag) {
-            warnings.push(Warning::skipped(
-                flag,
-                &format!("feature gate {} is already set", name(gate)),
-            ));
+            warnings
+                .push(flags.ignore(flag, &format!("feature gate {} is already set", name(gate))));
             continue;
         }
         if asked.insert(gate, value).is_some() {

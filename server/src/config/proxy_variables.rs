@@ -26,10 +26,10 @@ pub(super) fn warning(cluster: &InitialCluster, environment: &Environment) -> Op
                 .parse()
                 .is_ok_and(|uri| proxies.intercept(&uri).is_some())
     })?;
-    Some(Warning::skipped(
-        &format!("the proxy variables for the peer URL {url}"),
-        "unlike etcd, Varve dials peers directly; check that it can, and add their hosts to NO_PROXY",
-    ))
+    Some(Warning::Unwise(format!(
+        "ignoring the proxy variables for the peer URL {url}: unlike etcd, Varve dials peers directly; \
+         check that it can, and add their hosts to NO_PROXY"
+    )))
 }
 
 fn is_loopback(host: &str) -> bool {

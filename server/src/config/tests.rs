@@ -323,7 +323,12 @@ fn the_initial_cluster_must_hold_this_member_under_its_urls() {
 
 #[test]
 fn automatic_compaction_is_read_in_both_modes() {
-    let mode = |m: &str, r: &str| AutoCompaction::parse(m, r, &mut Vec::new());
+    let mode = |m: &str, r: &str| {
+        let mut flags = varve_settings::flags::Flags::default();
+        flags.set("auto-compaction-mode", m).unwrap();
+        flags.set("auto-compaction-retention", r).unwrap();
+        AutoCompaction::read(&mut flags, &mut Vec::new())
+    };
     assert_eq!(mode("periodic", "0").unwrap(), AutoCompaction::Off);
     assert_eq!(mode("revision", "0").unwrap(), AutoCompaction::Off);
     assert_eq!(

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use varve_settings::flags::Flags;
+use varve_settings::syntax::items;
 use varve_settings::{ConfigError, Warning};
 use varve_syntax::Url;
 use varve_tls::{CipherSuite, TlsFiles, TlsVersion};
@@ -247,12 +248,7 @@ fn warn(urls: &[Url], whose: &str, (certificate, auth): (bool, bool), warnings: 
 }
 
 fn names(list: Option<&str>) -> Vec<String> {
-    list.unwrap_or_default()
-        .split(',')
-        .map(str::trim)
-        .filter(|name| !name.is_empty())
-        .map(str::to_owned)
-        .collect()
+    items(list.unwrap_or_default()).map(str::to_owned).collect()
 }
 
 fn invalid(text: String) -> ConfigError {

@@ -1,24 +1,16 @@
 //! The etcd flags that replace `--certs-dir`, `--advertise-host`, `--join` and `--default-listen-all`.
-use varve_settings::for_etcd::{CommandLine, command_line};
 use varve_settings::is_removed;
 use varve_state::directory::shell;
 
 use super::report::Report;
-use crate::config::{Config, Environment, Url, Warning};
+use crate::config::{Config, Url};
 use crate::listen::http::command_line::redact;
 
-pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], report: &mut Report) {
-    if config.implied_flags.is_empty() && config.join.is_none() {
+pub(super) fn report(config: &Config, report: &mut Report) {
+    let Some(mut line) = config.etcd_command_line.clone() else {
         return;
-    }
-    let CommandLine {
-        mut flags,
-        omitted_keys,
-    } = match command_line(args, &Environment::of_process(), warnings) {
-        Ok(line) => line,
-        Err(error) => return report.warning(error),
     };
-    for key in omitted_keys {
+    for key in &line.omitted_keys {
         report.warning(format!(
             "the flags omit the file's key {key}, which has no flag, so etcd would not apply it; if it \
              restricts access, give etcd a file with these settings instead"
@@ -31,23 +23,20 @@ pub(super) fn report(config: &Config, args: &[String], warnings: &[Warning], rep
         ("name", config.name.clone()),
         ("data-dir", config.data_dir.display().to_string()),
     ];
-    for (name, value) in &config.implied_flags {
-        flags.retain(|(given, _)| given != name);
-        flags.push(((*name).to_owned(), value.clone()));
-    }
     for (name, value) in identity {
-        if flags.iter().all(|(given, _)| given != name) {
-            flags.push((name.to_owned(), value));
+        if line.get(name).is_none() {
+            line.set(name, &value);
         }
     }
-    for (name, value) in &flags {
+    for (name, value) in &line.flags {
         if let Some(limit) = limit_in_etcd(name, value) {
             report.warning(format!("--{name}: {limit}"));
         }
     }
-    let flags: Vec<_> = flags
+    let flags: Vec<_> = line
+        .flags
         .iter()
-        .map(|(name, value)| format!("--{name}={value}"))
+        .map(|(name, value)| format!("--{name}={}", **value))
         .collect();
     let words = redact(flags.iter().cloned());
     if words != flags {
