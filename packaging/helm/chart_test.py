@@ -550,10 +550,11 @@ class Lifecycle(Release):
 
     def resize(self, replicas: int) -> set[int]:
         """Follows the guide."""
+        [stopped] = re.findall(r"^kubectl wait --for '(.*)' pod db-3", (ROOT / "docs/guide/src/helm.md").read_text(), re.MULTILINE)
         leaving = [f"db-{index}" for index in range(replicas, len(self.members()))]
         for name in reversed(leaving):
             wait_for(f"the removal of {name}", partial(self.ctl, "member", "remove", name))
-            self.kubectl("wait", "--for=condition=ready=false", f"--timeout={TIMEOUT}s", "pod", name)
+            self.kubectl("wait", "--for", stopped, f"--timeout={TIMEOUT}s", "pod", name)
         self.values["replicas"] = replicas
         self.helm("upgrade")
         for name in leaving:
