@@ -17,7 +17,10 @@ from steps import PACKAGES, PACKAGING, PROGRAMS, STEPS, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 # Such variables can make a step test less, or test other binaries. `.ci/install` provides those that a step needs.
-OVERRIDES = ("VARVE_", "PROPTEST_", "RUSTFLAGS", "CARGO_BUILD_", "CARGO_ENCODED_", "CARGO_PROFILE_", "CARGO_TARGET_")
+OVERRIDES = (
+    *("VARVE_", "PROPTEST_", "RUSTFLAGS", "RUSTUP_TOOLCHAIN"),
+    *("CARGO_BUILD_", "CARGO_ENCODED_", "CARGO_PROFILE_", "CARGO_TARGET_"),
+)
 ALLOWED = ("VARVE_GOLDEN", "VARVE_GLIBC_LICENSES", "VARVE_BENCH_DIR", "CARGO_BUILD_JOBS", "CARGO_TARGET_DIR")
 
 
@@ -39,6 +42,14 @@ def inherited_lock(path: Path) -> Iterator[TextIO]:
             yield file
         finally:
             fcntl.flock(file, fcntl.LOCK_UN)
+
+
+def acquire(lock: TextIO, mode: int) -> None:
+    try:
+        fcntl.flock(lock, mode | fcntl.LOCK_NB)
+    except BlockingIOError:
+        print(f"waiting for the processes that hold {lock.name}", file=sys.stderr, flush=True)
+        fcntl.flock(lock, mode)
 
 
 class Release:
@@ -65,18 +76,20 @@ class Release:
 
     def run(self, step: Step) -> bool:
         """Returns whether a pass was recorded."""
-        with inherited_lock(self.packaged / "lock") as lock:
+        with inherited_lock(self.packaged / f"{step.name}.lock") as own, inherited_lock(self.packaged / "lock") as lock:
+            # Of two concurrent runs, a pass that ended last would hide a failure.
+            acquire(own, fcntl.LOCK_EX)
             # Steps share the packages, and a build replaces them.
             if step == PACKAGES:
-                fcntl.flock(lock, fcntl.LOCK_EX)
+                acquire(lock, fcntl.LOCK_EX)
                 return self.build_packages()
             if step.runs_packages:
-                fcntl.flock(lock, fcntl.LOCK_SH)
+                acquire(lock, fcntl.LOCK_SH)
                 if not self.has_packages():
-                    fcntl.flock(lock, fcntl.LOCK_EX)
+                    acquire(lock, fcntl.LOCK_EX)
                     if not (self.has_packages() or self.build_packages()):
                         return refuse(step, "not run, because there are no current packages")
-                    fcntl.flock(lock, fcntl.LOCK_SH)
+                    acquire(lock, fcntl.LOCK_SH)
             return self.execute_and_record(step)
 
     def execute_and_record(self, step: Step) -> bool:
@@ -87,8 +100,6 @@ class Release:
         # A failure or an interruption outweighs an earlier pass.
         self.record.set(step.name, None)
         if not self.execute(step, self.packaged):
-            # A concurrent run of this step may have passed.
-            self.record.set(step.name, None)
             return False
         if changes := self.repository.changes(commit, step.inputs) or self.repository.touched(began_ns, step.inputs):
             return refuse(step, f"not recorded, because of changes while it ran: {summarize(changes)}")

@@ -4,12 +4,14 @@ import fcntl
 import json
 import os
 import re
+import select
 import subprocess
 import tempfile
+import threading
 import time
 import unittest
 from collections.abc import Callable
-from contextlib import ExitStack, redirect_stdout
+from contextlib import ExitStack, redirect_stderr, redirect_stdout
 from io import StringIO
 from itertools import chain, repeat
 from pathlib import Path
@@ -91,11 +93,22 @@ class Recording(unittest.TestCase):
         self.run_steps("sim")
         self.assertEqual(self.passed(), {"targets"})
 
-    def test_a_failure_removes_a_concurrent_pass(self) -> None:
-        self.failing = {"sim"}
-        self.meanwhile = lambda: self.release.record.set("sim", Pass(self.release.repository.head(), 1))
-        self.run_steps("sim")
-        self.assertEqual(self.passed(), set())
+    def test_a_second_run_of_a_step_says_that_it_waits_for_the_first(self) -> None:
+        second = threading.Thread(target=self.run_steps, args=["sim"])
+        reader, writer = os.pipe()
+
+        def start_second() -> None:
+            self.meanwhile = lambda: self.failing.add("sim")
+            second.start()
+            self.assertTrue(select.select([reader], [], [], 60)[0])
+            self.assertIn(b"waiting for", os.read(reader, 1000))
+            self.assertEqual(self.executed, ["sim"])
+
+        self.meanwhile = start_second
+        with open(reader), open(writer, "w") as pipe, redirect_stderr(pipe):
+            self.run_steps("sim")
+            second.join()
+        self.assertEqual((self.executed, self.passed()), (["sim", "sim"], set()))
 
     def test_the_report_reads_the_record_once(self) -> None:
         reads = chain([{}], repeat({"sim": Pass(self.release.repository.head(), 1)}))
@@ -115,7 +128,7 @@ class Recording(unittest.TestCase):
         script.write_text(f"#!/bin/sh\nexec > {seen}\nenv\nreadlink /proc/$$/fd/*\nexit 0\n")
         script.chmod(0o755)
         self.release.execute = execute
-        dropped = ["VARVE_DRILL_SEEDS", "RUSTFLAGS", "CARGO_BUILD_TARGET", "CARGO_TARGET_X_RUNNER"]
+        dropped = ["VARVE_DRILL_SEEDS", "RUSTFLAGS", "RUSTUP_TOOLCHAIN", "CARGO_BUILD_TARGET", "CARGO_TARGET_X_RUNNER"]
         variables = dict.fromkeys([*dropped, "CARGO_TARGET_DIR"], "1")
         with mock.patch("release.ROOT", self.root), mock.patch.dict(os.environ, variables):
             self.assertTrue(self.release.run(PACKAGES))
