@@ -40,7 +40,7 @@ fn try_plan(
     let seconds = began.elapsed().as_secs();
     match &outcome {
         Ok(it) => println!(
-            "{label}: passed in {seconds} s ({} applies killed, {} stops for --use, {} recoveries with losses, {} comparisons)",
+            "{label}: passed in {seconds} s ({} applies killed, {} stops for a choice, {} recoveries with losses, {} comparisons)",
             it.kills, it.choices, it.lossy, it.comparisons
         ),
         Err(violation) => println!(

@@ -63,23 +63,48 @@ pub(super) fn damage(
             files::delete(dir)?;
             fs::create_dir(dir)?;
         }
-        ArchiveFate::Gapped => {
-            let mut segments = files::list(dir);
-            segments
-                .retain(|path| has_entry(path, index, ledger.entries[0].revision).unwrap_or(false));
-            ensure!(!segments.is_empty(), "no segment has entry {index}");
-            segments.iter().try_for_each(fs::remove_file)?;
+        ArchiveFate::Gapped | ArchiveFate::Split => {
+            let mut lost = files::list(dir);
+            lost.retain(|path| has_entry(path, index, ledger.entries[0].revision).unwrap_or(false));
+            ensure!(!lost.is_empty(), "no segment has entry {index}");
+            if fate == ArchiveFate::Split {
+                let timelines = lost.iter().filter_map(|path| path.parent());
+                let ended = (timelines.map(files::list)).filter(|objects| {
+                    !objects
+                        .iter()
+                        .any(|it| reaches(it, ledger.last().position.1))
+                });
+                let ends: Vec<_> = ended
+                    .flatten()
+                    .filter(|it| reaches(it, index) && !lost.contains(it))
+                    .collect();
+                lost.extend(ends);
+            }
+            for path in lost {
+                println!("deleting {}", path.display());
+                fs::remove_file(path)?;
+            }
         }
     }
     Ok(())
 }
 
-/// Whether a segment's name has `index`, in the cluster that began at `revision` (`docs/formats/archive.md`).
+/// An object's kind, first and last index, and revision (`docs/formats/archive.md`).
+fn fields(path: &Path) -> Option<(&str, [u64; 3])> {
+    let mut fields = path.file_name()?.to_str()?.split('-');
+    let kind = fields.next()?;
+    let mut number = || u64::from_str_radix(fields.next()?, 16).ok();
+    Some((kind, [number()?, number()?, number()?]))
+}
+
+fn reaches(path: &Path, index: u64) -> bool {
+    fields(path).is_some_and(|(_, [_, last, _])| last >= index)
+}
+
+/// Whether `path` is a segment with `index`, in the cluster that began at `revision`.
 fn has_entry(path: &Path, index: u64, revision: u64) -> Option<bool> {
-    let fields = path.file_name()?.to_str()?.strip_prefix("log-")?.split('-');
-    let mut fields = fields.map_while(|field| u64::from_str_radix(field, 16).ok());
-    let (first, last, reached) = (fields.next()?, fields.next()?, fields.next()?);
-    Some((first..=last).contains(&index) && (reached == 0 || reached >= revision))
+    let (kind, [first, last, reached]) = fields(path)?;
+    Some(kind == "log" && (first..=last).contains(&index) && (reached == 0 || reached >= revision))
 }
 
 pub(super) fn make_readable(cluster: &Cluster) -> Result<()> {

@@ -22,7 +22,7 @@ use crate::programs::{number_after, run};
 pub(crate) struct Tally {
     /// Applies that were killed before their end.
     pub(crate) kills: u32,
-    /// Stops after which the operator passed `--use`.
+    /// Stops after which the operator passed `--use` or `--timeline`.
     pub(crate) choices: u32,
     /// Recoveries that lack acknowledged changes.
     pub(crate) lossy: u32,
@@ -72,6 +72,16 @@ fn offered(output: &str) -> Option<Vec<String>> {
             .map(|name| name.trim_start_matches('=').to_owned())
             .collect(),
     )
+}
+
+/// The history with the highest revision, if the command asks for `--timeline`.
+fn latest_history(output: &str) -> Option<String> {
+    let (_, list) = output.split_once("choose one with --timeline:\n")?;
+    let histories = list.lines().map_while(|line| {
+        let (name, summary) = line.trim().split_once(": ")?;
+        Some((number_after(summary, "up to revision ", 10)?, name))
+    });
+    histories.max().map(|(_, name)| name.to_owned())
 }
 
 fn execute(cluster: &Cluster, command: &mut Command) -> Result<(ExitStatus, String)> {
@@ -215,6 +225,15 @@ impl<'a> Operator<'a> {
                     .map(|it| it.1.clone()),
             );
             let args: Vec<_> = args.iter().cloned().chain(use_flags(&used)).collect();
+            (status, output) = print_plan(cluster, at, &args)?;
+        }
+        if let Some(timeline) = latest_history(&output).filter(|_| status.code() == Some(1)) {
+            self.tally.choices += 1;
+            let directories = visible
+                .iter()
+                .filter(|it| Some(it.1) != sources.archive.as_ref());
+            left_out.extend(directories.map(|it| it.1.clone()));
+            args.push(format!("--timeline={timeline}"));
             (status, output) = print_plan(cluster, at, &args)?;
         }
         let lacks_data =

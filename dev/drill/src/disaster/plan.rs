@@ -72,6 +72,8 @@ pub(super) enum ArchiveFate {
     Complete,
     Behind,
     Gapped,
+    /// Never drawn. Stopped timelines lose everything after the gap, so nothing links them to the restarted members'.
+    Split,
     /// Its directory is missing until the recovery is applied.
     Unreadable,
     Emptied,

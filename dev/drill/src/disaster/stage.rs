@@ -57,9 +57,14 @@ pub(super) fn stage(
     if let (Some(dir), ArchiveFate::Behind) = (&cluster.archive, disaster.archive) {
         files::copy(dir, &earlier, |_| true)?;
     }
+    let first = ledger.last().position.1 + 1;
     ledger.write(cluster.api(current[1]), BATCH)?;
-    let gap = ledger.last().position.1;
-    if disaster.archive == ArchiveFate::Gapped {
+    let gap = match disaster.archive {
+        ArchiveFate::Split => first,
+        _ => ledger.last().position.1,
+    };
+    let has_gap = [ArchiveFate::Gapped, ArchiveFate::Split].contains(&disaster.archive);
+    if has_gap {
         archive::catch_up(cluster, &MEMBERS, ledger)?;
     }
 
@@ -74,7 +79,7 @@ pub(super) fn stage(
     }
     cluster.await_service(&current)?;
     ledger.write(cluster.api(current[0]), BATCH + disaster.extra_lag)?;
-    if [ArchiveFate::Complete, ArchiveFate::Gapped].contains(&disaster.archive) {
+    if has_gap || disaster.archive == ArchiveFate::Complete {
         archive::catch_up(cluster, &current, ledger)?;
     }
     if disaster.has_tail {
