@@ -34,6 +34,7 @@ pub struct Declaration {
     pub(crate) is_hidden: bool,
     pub(crate) applies_with_file: bool,
     pub(crate) empty_key_is_default: bool,
+    pub(crate) empty_is_a_value: bool,
 }
 
 impl Declaration {
@@ -60,6 +61,7 @@ impl Declaration {
             is_hidden: false,
             applies_with_file: false,
             empty_key_is_default: false,
+            empty_is_a_value: false,
         }
     }
 
@@ -127,6 +129,12 @@ impl Declaration {
     /// An empty or zero value in a file leaves the default.
     pub(crate) fn empty_key_is_default(mut self) -> Self {
         self.empty_key_is_default = true;
+        self
+    }
+
+    /// An empty value has another effect than the default, so the flags for a rollback keep it.
+    pub(crate) fn empty_is_a_value(mut self) -> Self {
+        self.empty_is_a_value = true;
         self
     }
 }

@@ -33,7 +33,7 @@ settings! {
         /// directory; btree for a new one)
         backend: String, text("ENGINE"), varve_only();
         /// Human-readable name of this member (default "default")
-        name: String = "default", text("NAME");
+        name: String = "default", text("NAME"), empty_is_a_value();
         /// Data directory (default ${name}.etcd)
         data_dir: String, text("DIR");
         /// Dedicated directory for the write-ahead log (WAL) (default: inside the data directory)
@@ -149,7 +149,7 @@ settings! {
         /// Whether to bootstrap a cluster or join one: new or existing
         initial_cluster_state: bool = "new", parsed("STATE", cluster_is_new), empty_key_is_default();
         /// Token that makes a new cluster's ID and member IDs unique
-        initial_cluster_token: String = "etcd-cluster", text("TOKEN");
+        initial_cluster_token: String = "etcd-cluster", text("TOKEN"), empty_is_a_value();
         /// Comma-separated client URLs of a running cluster. A member without data adds itself to it as a learner, and
         /// becomes a voter once it has caught up, unless --serve-as-learner is set. It never creates a cluster
         join: Vec<Url>, URLS, varve_only();
@@ -227,7 +227,7 @@ settings! {
         peer_skip_client_san_verification: bool = "false", BOOL,
             key("peer-transport-security.skip-client-san-verification"), was_experimental();
         /// Auth token type: simple, or jwt,sign-method=..,pub-key=..,priv-key=..,ttl=..
-        auth_token: String = "simple", text("KIND");
+        auth_token: String = "simple", text("KIND"), empty_is_a_value();
         /// Seconds of inactivity before a simple auth token expires
         auth_token_ttl: u64 = "300", uint("SECONDS");
         /// bcrypt cost factor for password hashing, from 4 to 31
@@ -266,9 +266,10 @@ settings! {
         /// Export traces of gRPC requests to an OpenTelemetry collector
         enable_distributed_tracing: bool = "false", BOOL, was_experimental();
         /// OTLP/gRPC address of the trace collector
-        distributed_tracing_address: String = "localhost:4317", text("HOST:PORT"), was_experimental();
+        distributed_tracing_address: String = "localhost:4317", text("HOST:PORT"), was_experimental(),
+            empty_is_a_value();
         /// Service name reported in traces
-        distributed_tracing_service_name: String = "etcd", text("NAME"), was_experimental();
+        distributed_tracing_service_name: String = "etcd", text("NAME"), was_experimental(), empty_is_a_value();
         /// Instance ID reported in traces; must be unique per member (default: none)
         distributed_tracing_instance_id: String, text("ID"), was_experimental();
         /// Requests sampled per million, in addition to those the client already traces

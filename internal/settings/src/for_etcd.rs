@@ -90,6 +90,11 @@ impl CommandLine {
         if self.remove("debug").is_some() {
             self.set("log-level", "debug");
         }
+        if let Some(level) = self.remove("log-level") {
+            // Older releases panic on other spellings.
+            let level = level.to_ascii_lowercase().replace("warning", "warn");
+            self.set("log-level", &level);
+        }
         if self.get("log-level") == Some("debug") {
             // In 3.4, the level alone does not enable profiling.
             self.set("enable-pprof", "true");
@@ -113,8 +118,8 @@ fn is_needed(setting: &Declaration, value: &str) -> bool {
             default == Some(value) && (setting.empty_key_is_default || known::is_removed(name))
         }
     };
-    // etcd reads an empty list flag as one empty item.
-    let is_empty = is_unset(name, value, true);
+    // etcd reads an empty list flag as one empty item, and some releases reject an empty choice.
+    let is_empty = is_unset(name, value, !setting.empty_is_a_value);
     // v2 discovery has no effect on a member with data.
     let is_v2_discovery = known::is_removed(name) && name.starts_with("discovery");
     !(is_default || is_empty || is_v2_discovery || matches!(name, "config-file" | "version"))

@@ -36,3 +36,33 @@ fn every_default_is_valid() {
         }
     }
 }
+
+/// A new setting that accepts an empty value must declare `empty_is_a_value`, or be added here.
+#[test]
+fn a_rollback_omits_an_empty_value_only_if_it_acts_as_the_default() {
+    let is_omitted = |name: &str| {
+        let mut flags = Flags::default();
+        flags.set(name, "").is_ok() && flags.applied.command_line(&[]).flags.is_empty()
+    };
+    let omitted: Vec<_> = DECLARATIONS
+        .iter()
+        .filter(|it| !it.is_varve_only && it.default.is_some() && it.value_name != "URLS")
+        .map(|it| &*it.name)
+        .filter(|name| is_omitted(name))
+        .collect();
+    assert_eq!(
+        omitted,
+        [
+            "backend-bbolt-freelist-type",
+            // The server then ignores the retention.
+            "auto-compaction-mode",
+            "auto-compaction-retention",
+            "log-level",
+            "log-outputs",
+            "log-format",
+            "metrics",
+            "cors",
+            "host-whitelist",
+        ]
+    );
+}
