@@ -324,7 +324,7 @@ fn the_initial_cluster_must_hold_this_member_under_its_urls() {
 #[test]
 fn automatic_compaction_is_read_in_both_modes() {
     let mode = |m: &str, r: &str| {
-        let mut flags = varve_settings::flags::Flags::default();
+        let mut flags = Flags::default();
         flags.set("auto-compaction-mode", m).unwrap();
         flags.set("auto-compaction-retention", r).unwrap();
         AutoCompaction::read(&mut flags, &mut Vec::new())

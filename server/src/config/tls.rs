@@ -62,17 +62,25 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Tls, Co
         client_cert_auth: flags.peer_client_cert_auth,
         skip_client_san_verification: flags.peer_skip_client_san_verification,
     };
-    let (client, peer) = (client.files(&common)?, peer.files(&common)?);
-    let mut auto = |auto: bool, named: bool, whose: &str| {
-        if auto && named {
+    let has_certs_dir = flags.certs_dir.as_ref().is_some_and(|dir| !dir.is_empty());
+    let mut read_side = |given: &Given<'_>, auto: bool, whose: &str| {
+        let files = given.files(&common)?;
+        if auto && files.is_some() {
             let what = format!("ignoring {whose} auto TLS since certs given");
             warnings.push(Warning::Unwise(what));
+        } else if auto && (has_certs_dir || given.restricts_access()) {
+            warnings.push(Warning::Unwise(format!(
+                "{whose} auto TLS accepts connections without a certificate, despite the other TLS settings; \
+                 turn it off to authenticate {whose}s"
+            )));
         }
-        auto && !named
+        Ok::<_, ConfigError>((auto && files.is_none(), files))
     };
+    let (auto_client, client) = read_side(&client, flags.auto_tls(), "client")?;
+    let (auto_peer, peer) = read_side(&peer, flags.peer_auto_tls(), "peer")?;
     Ok(Tls {
-        auto_client: auto(flags.auto_tls(), client.is_some(), "client"),
-        auto_peer: auto(flags.peer_auto_tls(), peer.is_some(), "peer"),
+        auto_client,
+        auto_peer,
         client,
         peer,
         limits: common,
@@ -122,6 +130,17 @@ fn common(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<TlsFiles, Config
 }
 
 impl Given<'_> {
+    fn restricts_access(&self) -> bool {
+        let settings = [
+            self.trusted_ca.as_deref(),
+            self.crl.as_deref(),
+            self.allowed_cns,
+            self.allowed_hostnames,
+        ];
+        self.client_cert_auth == Some(true)
+            || settings.into_iter().flatten().any(|it| !it.is_empty())
+    }
+
     fn files(&self, common: &TlsFiles) -> Result<Option<TlsFiles>, ConfigError> {
         let path = |flag: &Option<String>| {
             flag.as_deref()

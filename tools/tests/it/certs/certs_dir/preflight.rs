@@ -134,9 +134,12 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
 }
 
 /// Keys that outlive the etcd release that they were written for, and the flags that they must become.
-const LEFTOVER_KEYS: [(&str, &str); 9] = [
+const LEFTOVER_KEYS: [(&str, &str); 12] = [
     ("debug: false\nv2-deprecation: not-yet", ""),
     ("logger: capnslog", ""),
+    ("auth-token: ''", "--auth-token='' "),
+    ("log-level: warning", "--log-level=warn "),
+    ("log-level: Debug", "--log-level=debug --enable-pprof=true "),
     ("log-level: debug", "--log-level=debug --enable-pprof=true "),
     (
         "log-level: warn\ndebug: true",
@@ -194,8 +197,8 @@ fn every_etcd_starts_with_the_flags_for_leftover_keys() {
     ];
     for (keys, _) in LEFTOVER_KEYS {
         // A new member starts its first election sooner with these.
-        let flags =
-            flags_for_keys(&pki, ip, keys) + " --heartbeat-interval=10 --election-timeout=100";
+        let flags = flags_for_keys(&pki, ip, keys).replace('\'', "")
+            + " --heartbeat-interval=10 --election-timeout=100";
         for etcd in &etcds {
             let process = pki.spawn(etcd, "etcd", &flags);
             let what = format!("a write to {} {flags}", etcd.display());
@@ -203,6 +206,29 @@ fn every_etcd_starts_with_the_flags_for_leftover_keys() {
             drop(process);
             fs::remove_dir_all(pki.path("a.etcd")).unwrap();
         }
+    }
+}
+
+#[test]
+fn auto_tls_warns_if_it_overrides_authentication() {
+    let pki = Pki::new();
+    pki.certs("create tls --member a=127.0.0.1");
+    let own = "--certs-dir tls --advertise-host 127.0.0.1:7";
+    for (flags, expected) in [
+        ("--auto-tls --peer-auto-tls", [false, false]),
+        (own, [false, false]),
+        (&format!("{own} --auto-tls"), [true, false]),
+        (&format!("{own} --peer-auto-tls"), [false, true]),
+        (
+            "--auto-tls --peer-auto-tls --client-cert-auth",
+            [true, false],
+        ),
+        ("--auto-tls --trusted-ca-file=tls/ca.crt", [true, false]),
+        ("--peer-auto-tls --peer-cert-allowed-cn=a", [false, true]),
+    ] {
+        let report = run_preflight(&pki, &format!("--offline {flags}"));
+        let warns = |whose| report.contains(&format!("{whose} auto TLS accepts connections"));
+        assert_eq!(["client", "peer"].map(warns), expected, "{flags}: {report}");
     }
 }
 
