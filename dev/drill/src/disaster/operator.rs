@@ -5,14 +5,14 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus};
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use varve_testkit::{Process, Signal};
 
 use super::cluster::{Cluster, DEADLINE, NAMES};
 use super::contents::Contents;
 use super::ledger::Position;
-use super::plan::{Bug, Disaster, Fate, FileOperation};
+use super::plan::{ArchiveFate, Bug, Disaster, Fate, FileOperation};
 use super::stage::Sources;
 use super::{Check, archive};
 use crate::programs::{number_after, run};
@@ -211,6 +211,7 @@ impl<'a> Operator<'a> {
             Bug::OmitBump => "--bump-revision=1".to_owned(),
         }));
 
+        let left_out_earlier = left_out.len();
         let (mut status, mut output) = print_plan(cluster, at, &args)?;
         // An unreadable archive can hide a second reason to stop.
         for _ in 0..2 {
@@ -227,12 +228,17 @@ impl<'a> Operator<'a> {
             let args: Vec<_> = args.iter().cloned().chain(use_flags(&used)).collect();
             (status, output) = print_plan(cluster, at, &args)?;
         }
-        if let Some(timeline) = latest_history(&output).filter(|_| status.code() == Some(1)) {
+        // Only a gap may split the archive's history.
+        let has_gap = [ArchiveFate::Gapped, ArchiveFate::Split].contains(&self.disaster.archive);
+        let timeline = latest_history(&output).filter(|_| has_gap && status.code() == Some(1));
+        ensure!(
+            timeline.is_some() || self.disaster.archive != ArchiveFate::Split,
+            "the command did not ask for --timeline: {output}"
+        );
+        if let Some(timeline) = timeline {
             self.tally.choices += 1;
-            let directories = visible
-                .iter()
-                .filter(|it| Some(it.1) != sources.archive.as_ref());
-            left_out.extend(directories.map(|it| it.1.clone()));
+            // The other sources have had their turn, so none of them may recover more.
+            left_out.truncate(left_out_earlier);
             args.push(format!("--timeline={timeline}"));
             (status, output) = print_plan(cluster, at, &args)?;
         }
