@@ -20,9 +20,8 @@ pub struct Applied(Vec<(&'static str, Secret<String>)>);
 impl Applied {
     pub(crate) fn insert(&mut self, name: &str, value: String) {
         self.remove(name);
-        let setting = declaration(name).filter(|setting| !setting.is_varve_only);
         self.0
-            .extend(setting.map(|setting| (&*setting.name, value.into())));
+            .extend(declaration(name).map(|setting| (&*setting.name, value.into())));
     }
 
     pub(crate) fn remove(&mut self, name: &str) {
@@ -42,7 +41,10 @@ impl Applied {
             else {
                 continue;
             };
-            if setting.has_flag {
+            if setting.is_varve_only {
+                line.own_flags
+                    .extend(Some(*name).filter(|name| !is_shorthand(name)));
+            } else if setting.has_flag {
                 line.set(name, value);
             } else {
                 line.omitted_keys.extend(setting.key.clone());
@@ -67,6 +69,8 @@ pub struct CommandLine {
     pub flags: Vec<(String, Secret<String>)>,
     /// The keys of the file that have no flag.
     pub omitted_keys: Vec<String>,
+    /// The Varve-only flags that no etcd flag replaces.
+    pub own_flags: Vec<&'static str>,
 }
 
 impl CommandLine {
@@ -105,6 +109,11 @@ impl CommandLine {
             self.set("logger", "zap");
         }
     }
+}
+
+fn is_shorthand(name: &str) -> bool {
+    name.starts_with("join")
+        || matches!(name, "certs-dir" | "advertise-host" | "default-listen-all")
 }
 
 fn is_needed(setting: &Declaration, value: &str) -> bool {

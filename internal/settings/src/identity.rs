@@ -32,10 +32,9 @@ pub fn derive(flags: &mut Flags, default_host: Option<IpAddr>) -> Identity {
     }
     let (defaults, name) = (Flags::default(), flags.name());
     // etcd cannot distinguish its default from an explicit copy of it, and adapts both to the member's name.
-    if flags.from_file || name != defaults.name() {
-        flags
-            .initial_cluster
-            .take_if(|text| text == DEFAULT_INITIAL_CLUSTER);
+    let is_default = flags.initial_cluster.as_deref() == Some(DEFAULT_INITIAL_CLUSTER);
+    if is_default && (flags.from_file || name != defaults.name()) {
+        flags.unset("initial-cluster");
     }
     let mut peer_urls = flags.initial_advertise_peer_urls();
     reachable_default(

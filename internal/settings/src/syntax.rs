@@ -65,9 +65,15 @@ impl<T: Clone> Syntax<T> {
 pub(crate) const BOOL: Syntax<bool> = syntax("BOOL", Kind::Bool, parse_bool);
 pub(crate) const INT: Syntax<i64> = syntax("N", Kind::Number, parse_int);
 /// A count that etcd stores in a signed integer.
-pub(crate) const COUNT: Syntax<usize> = syntax("N", Kind::Number, parse_count);
+pub(crate) const COUNT: Syntax<usize> = Syntax {
+    for_etcd: non_negative,
+    ..syntax("N", Kind::Number, parse_count)
+};
 pub(crate) const FILE_COUNT: Syntax<usize> = syntax("N", Kind::Count, parse_file_count);
-pub(crate) const DURATION: Syntax<Duration> = syntax("DURATION", Kind::Nanoseconds, parse_duration);
+pub(crate) const DURATION: Syntax<Duration> = Syntax {
+    for_etcd: non_negative,
+    ..syntax("DURATION", Kind::Nanoseconds, parse_duration)
+};
 /// A duration that also accepts the unit `d`.
 pub(crate) const DAYS: Syntax<Duration> = syntax("DURATION", Kind::Duration, parse_days);
 pub(crate) const MIN_AGE: Syntax<Duration> = syntax("MIN_AGE", Kind::Duration, parse_min_age);
@@ -137,6 +143,11 @@ pub(crate) fn size<T>(parse: Parser<T>) -> Syntax<T> {
         },
         ..syntax("SIZE", Kind::Size, parse)
     }
+}
+
+/// Varve reads a negative count or duration as zero, whereas etcd may fail on it.
+fn non_negative(text: &str) -> String {
+    if text.starts_with('-') { "0" } else { text }.to_owned()
 }
 
 fn parse_file_count(text: &str) -> Result<usize, String> {

@@ -55,6 +55,17 @@ impl AutoCompaction {
         flags: &mut Flags,
         warnings: &mut Vec<Warning>,
     ) -> Result<Self, ConfigError> {
+        let policy = Self::parse(flags, warnings)?;
+        // etcd compacts all history at once if the period is negative, or overflows Go's duration.
+        let overflows =
+            matches!(policy, Self::Periodic(period) if i64::try_from(period.as_nanos()).is_err());
+        if policy == Self::Off || overflows {
+            flags.unset("auto-compaction-retention");
+        }
+        Ok(policy)
+    }
+
+    fn parse(flags: &mut Flags, warnings: &mut Vec<Warning>) -> Result<Self, ConfigError> {
         let mode = &*flags.auto_compaction_mode();
         let retention = &*flags.auto_compaction_retention();
         if !matches!(mode, "periodic" | "revision" | "") {

@@ -68,7 +68,7 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Tls, Co
         if auto && files.is_some() {
             let what = format!("ignoring {whose} auto TLS since certs given");
             warnings.push(Warning::Unwise(what));
-        } else if auto && (has_certs_dir || given.restricts_access()) {
+        } else if auto && given.restricts_access(has_certs_dir) {
             warnings.push(Warning::Unwise(format!(
                 "{whose} auto TLS accepts connections without a certificate, despite the other TLS settings; \
                  turn it off to authenticate {whose}s"
@@ -130,14 +130,14 @@ fn common(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<TlsFiles, Config
 }
 
 impl Given<'_> {
-    fn restricts_access(&self) -> bool {
+    fn restricts_access(&self, has_certs_dir: bool) -> bool {
         let settings = [
             self.trusted_ca.as_deref(),
             self.crl.as_deref(),
             self.allowed_cns,
             self.allowed_hostnames,
         ];
-        self.client_cert_auth == Some(true)
+        self.client_cert_auth.unwrap_or(has_certs_dir)
             || settings.into_iter().flatten().any(|it| !it.is_empty())
     }
 

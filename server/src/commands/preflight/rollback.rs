@@ -16,6 +16,10 @@ pub(super) fn report(config: &Config, report: &mut Report) {
              restricts access, give etcd a file with these settings instead"
         ));
     }
+    if !line.own_flags.is_empty() {
+        let flags = line.own_flags.join(", --");
+        report.note(format!("etcd has no equivalent of --{flags}"));
+    }
     // The defaults of these depend on where the settings came from.
     let urls = config.advertise_client_urls.iter().map(Url::to_string);
     let identity = [

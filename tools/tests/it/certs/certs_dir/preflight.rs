@@ -84,6 +84,13 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
             " --cors=http://a:1,http://b:1 ",
         ),
         ("host-whitelist: 'a, b'", " --host-whitelist=a,b "),
+        ("max-learners: -1", " --max-learners=0 "),
+        ("corrupt-check-time: -1", " --corrupt-check-time=0 "),
+        ("auto-compaction-retention: '9'", "-retention=9 "),
+        (
+            "audit-log: a.log\nauto-rejoin: false\nbackend: lsm",
+            "no equivalent of --backend, --audit-log\n",
+        ),
         ("name: ''", " --data-dir=.etcd"),
         ("cors: https://example.com", "--cors: etcd accepts only"),
         (
@@ -134,9 +141,13 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
 }
 
 /// Keys that outlive the etcd release that they were written for, and the flags that they must become.
-const LEFTOVER_KEYS: [(&str, &str); 12] = [
+const LEFTOVER_KEYS: [(&str, &str); 16] = [
     ("debug: false\nv2-deprecation: not-yet", ""),
     ("logger: capnslog", ""),
+    ("auto-compaction-retention: '5000000'", ""),
+    ("auto-compaction-retention: -1h", ""),
+    ("initial-cluster: default=http://localhost:2380", ""),
+    ("backend-batch-interval: -1", "--backend-batch-interval=0 "),
     ("auth-token: ''", "--auth-token='' "),
     ("log-level: warning", "--log-level=warn "),
     ("log-level: Debug", "--log-level=debug --enable-pprof=true "),
@@ -217,6 +228,10 @@ fn auto_tls_warns_if_it_overrides_authentication() {
     for (flags, expected) in [
         ("--auto-tls --peer-auto-tls", [false, false]),
         (own, [false, false]),
+        (
+            &format!("{own} --auto-tls --client-cert-auth=false"),
+            [false, false],
+        ),
         (&format!("{own} --auto-tls"), [true, false]),
         (&format!("{own} --peer-auto-tls"), [false, true]),
         (
