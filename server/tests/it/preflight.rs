@@ -96,6 +96,18 @@ fn a_running_or_killed_member_passes_and_is_not_modified() {
 }
 
 #[test]
+fn the_stored_engine_decides_whether_a_rollback_needs_a_conversion() {
+    for (flag, needs_conversion) in [("--backend=btree", false), ("--backend=lsm", true)] {
+        let mut group = single(varve("3.6"), &[flag]);
+        group.seats[0].stop();
+        group.flags.clear();
+        let report = expect(&mut preflight(&group, 0), 0, "Preflight passed");
+        let advises = report.contains("run 'varve convert --to btree' before a rollback");
+        assert_eq!(advises, needs_conversion, "{report}");
+    }
+}
+
+#[test]
 #[ignore = "needs etcd 3.4 to 3.7 (VARVE_ETCD34, VARVE_ETCD_DIR, VARVE_ETCD36, VARVE_ETCD37)"]
 fn every_etcd_release_passes_and_is_not_modified() {
     for (program, version) in [
