@@ -168,7 +168,7 @@ macro_rules! settings {
             /// The error for an unsupported v2 option. It only applies if the v2 API is enabled.
             pub unsupported: Option<$crate::error::ConfigError>,
             /// The same settings as text, for a rollback.
-            pub applied: $crate::for_etcd::Applied,
+            pub applied: $crate::applied::Applied,
         }
 
         impl Flags {

@@ -9,41 +9,27 @@ use varve_syntax::parse_bool;
 
 use super::declare::Declaration;
 use super::file::is_unset;
-use super::flags::declaration;
+use super::flags::{Flags, declaration};
 use super::known;
 use super::warning::Warning;
 
-/// The name and value of each setting in effect, in etcd's syntax.
-#[derive(Debug, Default)]
-pub struct Applied(Vec<(&'static str, Secret<String>)>);
-
-impl Applied {
-    pub(crate) fn insert(&mut self, name: &str, value: String) {
-        self.remove(name);
-        self.0
-            .extend(declaration(name).map(|setting| (&*setting.name, value.into())));
-    }
-
-    pub(crate) fn remove(&mut self, name: &str) {
-        self.0.retain(|(given, _)| *given != name);
-    }
-
+impl Flags {
     /// `warnings` has the deprecated names that were used, and the file's unknown keys.
-    pub fn command_line(&self, warnings: &[Warning]) -> CommandLine {
+    pub fn etcd_command_line(&self, warnings: &[Warning]) -> CommandLine {
         let mut line = CommandLine::default();
         for warning in warnings {
             if let Warning::UnknownKey(key) = warning {
                 line.omitted_keys.push(key.clone());
             }
         }
-        for (name, value) in &self.0 {
+        for (name, value) in self.applied.iter() {
             let Some(setting) = declaration(name).filter(|setting| is_needed(setting, value))
             else {
                 continue;
             };
             if setting.is_varve_only {
                 line.own_flags
-                    .extend(Some(*name).filter(|name| !is_shorthand(name)));
+                    .extend(Some(&*setting.name).filter(|name| !is_shorthand(name)));
             } else if setting.has_flag {
                 line.set(name, value);
             } else {

@@ -3,6 +3,7 @@
 //! **This crate is internal to Varve.** `varve-server` validates the settings, and re-exports the types below.
 #![forbid(unsafe_code)]
 
+mod applied;
 mod argv;
 #[doc(hidden)]
 pub mod certs_dir;

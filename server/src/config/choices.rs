@@ -57,9 +57,12 @@ impl AutoCompaction {
     ) -> Result<Self, ConfigError> {
         let policy = Self::parse(flags, warnings)?;
         // etcd compacts all history at once if the period is negative, or overflows Go's duration.
-        let overflows =
-            matches!(policy, Self::Periodic(period) if i64::try_from(period.as_nanos()).is_err());
-        if policy == Self::Off || overflows {
+        let never_compacts = match policy {
+            Self::Off => true,
+            Self::Periodic(period) => i64::try_from(period.as_nanos()).is_err(),
+            Self::Revision(_) => false,
+        };
+        if never_compacts {
             flags.unset("auto-compaction-retention");
         }
         Ok(policy)

@@ -42,7 +42,7 @@ fn every_default_is_valid() {
 fn a_rollback_omits_an_empty_value_only_if_it_acts_as_the_default() {
     let is_omitted = |name: &str| {
         let mut flags = Flags::default();
-        flags.set(name, "").is_ok() && flags.applied.command_line(&[]).flags.is_empty()
+        flags.set(name, "").is_ok() && flags.etcd_command_line(&[]).flags.is_empty()
     };
     let omitted: Vec<_> = DECLARATIONS
         .iter()
