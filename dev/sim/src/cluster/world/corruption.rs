@@ -8,6 +8,7 @@ use crate::cluster::slot::Misread;
 
 const BTREE: &str = "/data/member/snap/db";
 const LSM: &str = "/data/member/snap/lsm";
+const BLOCK_HEADER_BYTES: usize = 24;
 
 fn pick<T: Clone>(items: &[T], draw: u64) -> Option<T> {
     items
@@ -53,8 +54,26 @@ fn byte_of_lsm(fs: &SimFs, draw: u64) -> Option<(PathBuf, u64)> {
         .collect();
     files.sort();
     let path = pick(&files, draw)?;
-    let used = fs.read(&path).ok()?.iter().rposition(|byte| *byte != 0)? + 1;
-    Some((path, (draw >> 12) % used as u64))
+    let file = fs.read(&path).ok()?;
+    let is_log = path.extension().is_some_and(|it| it == "log");
+    let used = if is_log {
+        end_of_blocks(&file)
+    } else {
+        file.len()
+    };
+    Some((path, (draw >> 12).checked_rem(used as u64)?))
+}
+
+/// Where a log's preallocated space begins (`docs/formats/lsm.md`).
+///
+/// The last byte that is not zero would differ between runs of a seed, because a commit ends with a random stamp.
+fn end_of_blocks(log: &[u8]) -> usize {
+    let mut end = 0;
+    while let Some(&[_, _, _, _, _, _, 1..=u8::MAX, _, a, b, c, d, ..]) = log.get(end..) {
+        let body = u32::from_le_bytes([a, b, c, d]) as usize;
+        end += (BLOCK_HEADER_BYTES + body).next_multiple_of(8);
+    }
+    end.min(log.len())
 }
 
 impl World<'_> {
@@ -72,5 +91,25 @@ impl World<'_> {
             });
             self.stats.bad_pages += 1;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_corrupted_byte_does_not_depend_on_a_stamps_last_byte() {
+        let offsets = |last: u8| {
+            let (fs, store) = (SimFs::new(), Path::new(LSM).join("1"));
+            let mut log = [0; 100];
+            (log[6], log[8], log[24], log[31]) = (5, 8, 7, last);
+            fs.create_dir_all(&store, 0o700).unwrap();
+            varve_vfs::durable::write_file(&fs, &store.join("1.log"), &log, 0o600).unwrap();
+            let draws = (0..64).map(|draw| byte_of_lsm(&fs, draw << 12).unwrap().1);
+            draws.collect::<Vec<_>>()
+        };
+        assert_eq!(offsets(0), offsets(1));
+        assert_eq!(offsets(0).into_iter().max(), Some(31));
     }
 }
