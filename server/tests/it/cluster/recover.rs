@@ -235,7 +235,14 @@ fn the_members_that_only_a_source_knows_are_not_overlooked() {
     wipe(&mut group, 0);
     // An election's entry must not reach the archive between a plan and its apply.
     group.ctl_at_last(&[1], &["put", "elected", "x"]);
-    wait_archived(&group, 1);
+    // A plan names the timeline that reaches furthest, so neither member may lag.
+    let revision = header(&group, 1, "revision");
+    let archived = format!("\nvarve_archive_restorable_revision {revision}\n");
+    for seat in &group.seats[1..] {
+        wait_for(&archived, || {
+            seat.metrics()?.contains(&archived).then_some(())
+        });
+    }
     // Like the first member of a cluster that has grown.
     let alone = format!("--initial-cluster={}", group.initial_cluster(&[0]));
     let from_backup = [&alone, "--use", text(&backup)];
