@@ -51,6 +51,8 @@ fn byte_of_lsm(fs: &SimFs, draw: u64) -> Option<(PathBuf, u64)> {
     let mut files: Vec<PathBuf> = children(Path::new(LSM))
         .iter()
         .flat_map(|store| children(store))
+        // It holds only the space reserve.
+        .filter(|file| !file.ends_with("lock"))
         .collect();
     files.sort();
     let path = pick(&files, draw)?;
@@ -84,7 +86,8 @@ impl World<'_> {
                 byte_of_btree(&slot.fs, draw).or_else(|| byte_of_lsm(&slot.fs, draw))
             && slot.fs.spoil(&path, offset).is_ok()
         {
-            slot.misread = Some(if draw.is_multiple_of(4) {
+            // The lowest bits have chosen the file.
+            slot.misread = Some(if (draw >> 8).is_multiple_of(4) {
                 Misread::UntilRestart
             } else {
                 Misread::UntilRepair
@@ -106,7 +109,8 @@ mod tests {
             (log[6], log[8], log[24], log[31]) = (5, 8, 7, last);
             fs.create_dir_all(&store, 0o700).unwrap();
             varve_vfs::durable::write_file(&fs, &store.join("1.log"), &log, 0o600).unwrap();
-            let draws = (0..64).map(|draw| byte_of_lsm(&fs, draw << 12).unwrap().1);
+            varve_vfs::durable::write_file(&fs, &store.join("lock"), &[0; 100], 0o600).unwrap();
+            let draws = (0..64).map(|draw| byte_of_lsm(&fs, draw << 12 | draw).unwrap().1);
             draws.collect::<Vec<_>>()
         };
         assert_eq!(offsets(0), offsets(1));
