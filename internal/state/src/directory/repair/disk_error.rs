@@ -2,6 +2,7 @@
 use std::error::Error;
 use std::io;
 
+#[cfg(unix)]
 use rustix::io::Errno;
 use varve_archive::ArchiveError;
 use varve_backend::ErrorKind;
@@ -24,6 +25,7 @@ impl DiskError {
         };
         match error.kind() {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => Some(Self::Full),
+            #[cfg(unix)]
             _ if Errno::from_io_error(error) == Some(Errno::IO) => Some(Self::Io),
             _ => Self::of(error.get_ref()?),
         }
