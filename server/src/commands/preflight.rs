@@ -182,10 +182,8 @@ fn check(run: Run, args: &Args, report: &mut Report) {
             .section("peers")
             .error(format!("failed to start the network checks: {error}"));
     }
-    if let Some(stored) = &stored {
-        // Without --backend, a member uses the engine that it finds.
-        config.engine = Some(stored.database.kind);
-    }
+    // Without --backend, a member uses the engine that it finds.
+    config.engine = data::stored_engine(&config).or(config.engine);
     configuration::differences(&config, report.section("differences"));
     rollback::report(&config, report.section("rollback"));
 }

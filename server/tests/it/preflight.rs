@@ -101,10 +101,37 @@ fn the_stored_engine_decides_whether_a_rollback_needs_a_conversion() {
         let mut group = single(varve("3.6"), &[flag]);
         group.seats[0].stop();
         group.flags.clear();
-        let report = expect(&mut preflight(&group, 0), 0, "Preflight passed");
-        let advises = report.contains("run 'varve convert --to btree' before a rollback");
-        assert_eq!(advises, needs_conversion, "{report}");
+        // All but the first make the data check fail.
+        for (flag, status) in [
+            ("--offline", 0),
+            ("--compat-version=3.5", 1),
+            ("--wal-dir=missing", 1),
+            ("--backend=btree", i32::from(needs_conversion)),
+            ("--backend=lsm", i32::from(!needs_conversion)),
+        ] {
+            let report = expect(preflight(&group, 0).arg(flag), status, "Preflight");
+            let advises = report.contains("before a rollback, stop the member and run: ");
+            assert_eq!(advises, needs_conversion, "{report}");
+        }
     }
+}
+
+#[test]
+fn the_advised_conversion_works_when_pasted() {
+    let mut group = single(varve("3.6"), &["--backend=lsm"]);
+    let seat = &mut group.seats[0];
+    seat.stop();
+    let moved = seat.data_dir.with_file_name("it's $moved");
+    fs::rename(&seat.data_dir, &moved).unwrap();
+    seat.data_dir = moved;
+    let report = expect(&mut preflight(&group, 0), 0, "Preflight passed");
+    let (_, rest) = report
+        .split_once("stop the member and run: varve ")
+        .unwrap();
+    let script = format!(r#""$0" {}"#, rest.lines().next().unwrap());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", &script, env!("CARGO_BIN_EXE_varve")]);
+    expect(&mut shell, 0, "to the btree engine");
 }
 
 #[test]

@@ -2,6 +2,7 @@
 use std::net::UdpSocket;
 
 use varve_state::auth::TokenProvider;
+use varve_state::directory::shell;
 
 use super::report::Report;
 use crate::config::{CompatVersion, Config, ConsoleMode, EngineKind, Gate, Scheme, Url, Warning};
@@ -56,6 +57,10 @@ pub(super) fn differences(config: &Config, report: &mut Report) {
         "requests wait once client traffic holds {} MiB (--max-in-flight-bytes); etcd has no such limit",
         config.max_in_flight_bytes >> 20
     );
+    let conversion = format!(
+        "etcd cannot read the lsm engine's files; before a rollback, stop the member and run: varve convert --to btree {}",
+        shell::path(&config.data_dir)
+    );
     let differences = [
         (true, in_flight.as_str()),
         (
@@ -98,10 +103,7 @@ pub(super) fn differences(config: &Config, report: &mut Report) {
             config.discovery.is_some(),
             "--discovery-fallback defaults to exit; etcd 3.5 and earlier default to proxy",
         ),
-        (
-            config.engine == Some(EngineKind::Lsm),
-            "etcd cannot read the lsm engine's files; run 'varve convert --to btree' before a rollback",
-        ),
+        (config.engine == Some(EngineKind::Lsm), conversion.as_str()),
     ];
     for (_, text) in differences.iter().filter(|(applies, _)| *applies) {
         report.note(text);

@@ -7,12 +7,13 @@ use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use varve_state::StartError;
+use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::layout::DataDir;
 use varve_vfs::RealFs;
 
 use super::releases;
 use super::report::Report;
-use crate::config::Config;
+use crate::config::{Config, EngineKind};
 use crate::start::dry_run::{self, DryRun};
 
 /// A running member may be halfway through a write or purge, so a failure must repeat to count.
@@ -38,6 +39,14 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
         (Ok(None), None) => {}
     }
     found
+}
+
+/// The engine of the existing database, even if that is corrupt or the member could not start.
+pub(super) fn stored_engine(config: &Config) -> Option<EngineKind> {
+    let dir = DataDir::new(&config.data_dir, None).snap;
+    // `check` reports why the directory cannot be read.
+    let database = Database::find(&RealFs::shared(), &dir, None, EngineOptions::default()).ok()?;
+    database.path().exists().then_some(database.kind)
 }
 
 pub(super) fn with_advice(config: &Config, error: &StartError) -> String {
