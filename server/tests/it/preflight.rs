@@ -117,6 +117,19 @@ fn the_stored_engine_decides_whether_a_rollback_needs_a_conversion() {
 }
 
 #[test]
+fn a_missing_database_is_named() {
+    for (flag, name) in [("--backend=btree", "db"), ("--backend=lsm", "lsm")] {
+        let mut group = single(varve("3.6"), &[flag]);
+        group.seats[0].stop();
+        let data = &group.seats[0].data_dir;
+        fs::rename(data.join("member/snap").join(name), data.join("moved")).unwrap();
+        expect(&mut preflight(&group, 0), 1, "snap has no database");
+        group.flags.clear();
+        expect(&mut preflight(&group, 0), 1, "snap has no database");
+    }
+}
+
+#[test]
 fn the_advised_conversion_works_when_pasted() {
     let mut group = single(varve("3.6"), &["--backend=lsm"]);
     let seat = &mut group.seats[0];

@@ -43,10 +43,14 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
 
 /// The engine of the existing database, even if that is corrupt or the member could not start.
 pub(super) fn stored_engine(config: &Config) -> Option<EngineKind> {
-    let dir = DataDir::new(&config.data_dir, None).snap;
     // `check` reports why the directory cannot be read.
-    let database = Database::find(&RealFs::shared(), &dir, None, EngineOptions::default()).ok()?;
-    database.path().exists().then_some(database.kind)
+    find_engine(&DataDir::new(&config.data_dir, None)).ok()?
+}
+
+/// Returns `None` if there is no database.
+fn find_engine(dir: &DataDir) -> Result<Option<EngineKind>, StartError> {
+    let database = Database::find(&RealFs::shared(), &dir.snap, None, EngineOptions::default())?;
+    Ok(database.path().exists().then_some(database.kind))
 }
 
 pub(super) fn with_advice(config: &Config, error: &StartError) -> String {
@@ -62,6 +66,14 @@ fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartErro
         return Err(StartError::LogLost(format!(
             "no WAL found in {}, so there is no member to replace; check --data-dir, --wal-dir, --name and the working directory",
             dir.wal.display()
+        )));
+    }
+    // Startup would create one, which a dry run cannot do.
+    if find_engine(&dir)?.is_none() {
+        return Err(StartError::Other(format!(
+            "{} has no database, so a start would have to rebuild it from the WAL, a snapshot or a peer; if a volume is \
+             not mounted, mount it",
+            dir.snap.display()
         )));
     }
     let found = run_with_retries(config, &dir, report)?;
