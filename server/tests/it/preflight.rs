@@ -1,7 +1,7 @@
 //! `varve preflight`, with the mistakes an operator can make.
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::FileExt as _;
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
@@ -126,6 +126,49 @@ fn a_missing_database_is_named() {
         expect(&mut preflight(&group, 0), 1, "snap has no database");
         group.flags.clear();
         expect(&mut preflight(&group, 0), 1, "snap has no database");
+    }
+}
+
+/// Preflight for a stopped member, without the capabilities that let root ignore permissions.
+fn unprivileged(group: &Group) -> Command {
+    let preflight = preflight(group, 0);
+    if group.seats[0].data_dir.metadata().unwrap().uid() != 0 {
+        return preflight;
+    }
+    let mut command = Command::new("setpriv");
+    command
+        .args(["--bounding-set=-all", "--inh-caps=-all"])
+        .arg(preflight.get_program())
+        .args(preflight.get_args())
+        .env_clear();
+    command
+}
+
+#[test]
+fn every_unwritable_file_of_a_member_is_reported() {
+    for engine in ["--backend=btree", "--backend=lsm"] {
+        let mut group = single(varve("3.6"), &["--snapshot-count=5", engine]);
+        group.seats[0].stop();
+        let member = group.seats[0].data_dir.join("member");
+        for name in ["snap/tmp.repair", "wal/lost+found"] {
+            fs::create_dir(member.join(name)).unwrap();
+        }
+        fs::write(member.join("snap/db.bak"), "").unwrap();
+        for path in listing(&member).into_keys() {
+            let original = path.metadata().unwrap().permissions();
+            let read_only = fs::Permissions::from_mode(original.mode() & !0o222);
+            fs::set_permissions(&path, read_only).unwrap();
+            let denial = format!("cannot write to {}:", path.display());
+            if path.ends_with("lost+found") {
+                let report = expect(&mut unprivileged(&group), 0, "Preflight passed");
+                assert!(!report.contains(&denial), "{report}");
+            } else {
+                let extension = path.extension().and_then(|extension| extension.to_str());
+                let is_harmless = matches!(extension, Some("snap" | "bak" | "tmp"));
+                expect(&mut unprivileged(&group), i32::from(!is_harmless), &denial);
+            }
+            fs::set_permissions(&path, original).unwrap();
+        }
     }
 }
 
