@@ -1,7 +1,7 @@
 //! `varve preflight`, with the mistakes an operator can make.
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, PermissionsExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::SystemTime;
@@ -150,24 +150,37 @@ fn every_unwritable_file_of_a_member_is_reported() {
         let mut group = single(varve("3.6"), &["--snapshot-count=5", engine]);
         group.seats[0].stop();
         let member = group.seats[0].data_dir.join("member");
-        for name in ["snap/tmp.repair", "wal/lost+found"] {
-            fs::create_dir(member.join(name)).unwrap();
-        }
-        fs::write(member.join("snap/db.bak"), "").unwrap();
+        let store = match engine {
+            "--backend=lsm" => member.join("snap/lsm/0000000000000001"),
+            _ => member.join("snap"),
+        };
+        fs::write(store.join("manifest.bak"), "").unwrap();
+        fs::write(member.join("wal/backup.wal"), "").unwrap();
         for path in listing(&member).into_keys() {
             let original = path.metadata().unwrap().permissions();
             let read_only = fs::Permissions::from_mode(original.mode() & !0o222);
             fs::set_permissions(&path, read_only).unwrap();
+            let name = path.file_name().unwrap().to_str().unwrap();
+            let is_modified = path.is_dir()
+                || matches!(name, "db" | "lock" | "manifest")
+                || (name.starts_with('0') && (name.ends_with(".log") || name.ends_with(".wal")));
             let denial = format!("cannot write to {}:", path.display());
-            if path.ends_with("lost+found") {
-                let report = expect(&mut unprivileged(&group), 0, "Preflight passed");
-                assert!(!report.contains(&denial), "{report}");
-            } else {
-                let extension = path.extension().and_then(|extension| extension.to_str());
-                let is_harmless = matches!(extension, Some("snap" | "bak" | "tmp"));
-                expect(&mut unprivileged(&group), i32::from(!is_harmless), &denial);
-            }
+            expect(&mut unprivileged(&group), i32::from(is_modified), &denial);
             fs::set_permissions(&path, original).unwrap();
+        }
+
+        let lost = member.join("wal/lost+found");
+        fs::DirBuilder::new().mode(0o500).create(lost).unwrap();
+        let report = expect(&mut unprivileged(&group), 0, "Preflight passed");
+        assert!(!report.contains("cannot write"), "{report}");
+
+        let fixtures = group.seats[0].data_dir.join("fixtures");
+        fs::DirBuilder::new().mode(0o500).create(fixtures).unwrap();
+        for (flag, file) in [
+            ("--auto-tls", "fixtures/client/key.pem"),
+            ("--peer-auto-tls", "fixtures/peer/key.pem"),
+        ] {
+            expect(unprivileged(&group).arg(flag), 1, file);
         }
     }
 }

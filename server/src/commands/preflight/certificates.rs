@@ -28,17 +28,34 @@ pub(super) async fn check(config: &Config, topology: &Topology, report: &mut Rep
             Err(error) => report.error(error),
         }
     }
-    for (is_auto, side) in [(config.auto_tls, "client"), (config.peer_auto_tls, "peer")] {
+    for (side, files) in generated(config) {
+        if is_reusable(&files) && load(&files, report) {
+            report.ok(format!("the generated {side} certificate would be reused"));
+        }
+    }
+}
+
+/// The files of each side that uses a self-signed certificate.
+pub(super) fn generated(config: &Config) -> impl Iterator<Item = (&str, TlsFiles)> {
+    let sides = [
+        ("client", config.auto_tls && config.client_tls.is_none()),
+        ("peer", config.peer_auto_tls && config.peer_tls.is_none()),
+    ];
+    let automatic = sides.into_iter().filter(|(_, is_auto)| *is_auto);
+    automatic.map(|(side, _)| {
         let dir = config.data_dir.join(FIXTURES).join(side);
         let files = TlsFiles {
             cert: dir.join("cert.pem"),
             key: dir.join("key.pem"),
             ..config.tls_limits.clone()
         };
-        if is_auto && files.cert.exists() && files.key.exists() && load(&files, report) {
-            report.ok(format!("the generated {side} certificate would be reused"));
-        }
-    }
+        (side, files)
+    })
+}
+
+/// Otherwise a start would write the files, which the permissions check covers.
+pub(super) fn is_reusable(files: &TlsFiles) -> bool {
+    files.cert.exists() && files.key.exists()
 }
 
 /// Returns whether a listener could start with these files.

@@ -5,10 +5,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::process::geteuid;
-use varve_backend_btree::Sidecar;
 use varve_state::directory::layout::{DataDir, LSM, MEMBER_ENTRIES};
 use varve_vfs::parent_dir;
+use varve_wal::SegmentName;
 
+use super::certificates::{generated, is_reusable};
 use super::configuration::{is_unix, listen_urls};
 use super::report::Report;
 use crate::config::{Config, LogOutput};
@@ -42,31 +43,33 @@ pub(super) fn check(config: &Config, report: &mut Report) {
         }
     }
 
-    let mut denied: Vec<_> = paths
-        .iter()
-        .filter_map(|path| Some((path.clone(), writable(path).err()?)))
-        .collect();
-    let mut doubtful = Vec::new();
-    // The root is left out, because it may be a volume with other contents.
-    let entries = directories[1..].iter().flat_map(|parent| list(parent));
-    for entry in entries.filter(|entry| !directories.contains(entry)) {
-        if is_in_use(&dir, &entry) {
-            denied.extend(first_denied(&entry));
-        } else if !entry.ends_with(LOST_AND_FOUND) {
-            doubtful.extend(first_denied(&entry));
-        }
+    for (_, files) in generated(config).filter(|(_, files)| !is_reusable(files)) {
+        paths.extend([files.cert, files.key]);
     }
+
+    let mut denied: Vec<_> = paths
+        .into_iter()
+        .filter_map(|path| writable(&path).err().map(|error| (path, error)))
+        .collect();
+    let (blocking, harmless): (Vec<_>, Vec<_>) =
+        unwritable_contents(&directories, &dir.snap.join(LSM))
+            .into_iter()
+            .partition(|(path, _)| is_blocking(&dir, path));
+    denied.extend(blocking);
     if denied.is_empty() {
         report.ok(format!("UID {uid} can write to {}", dir.root.display()));
     }
-    let describe = |(path, error): (PathBuf, io::Error)| {
-        format!("UID {uid} cannot write to {}: {error}", path.display())
-    };
-    for denial in denied {
-        report.error(describe(denial));
+    for (path, error) in denied {
+        report.error(format!(
+            "UID {uid} cannot write to {}: {error}",
+            path.display()
+        ));
     }
-    for denial in doubtful {
-        report.warning(describe(denial));
+    for (path, error) in harmless {
+        report.warning(format!(
+            "UID {uid} cannot write to {}: {error}; change its owner or mode, or move it if it is not the member's",
+            path.display()
+        ));
     }
     if let Ok(owner) = dir.wal.metadata().map(|metadata| metadata.uid())
         && owner != uid
@@ -78,37 +81,43 @@ pub(super) fn check(config: &Config, report: &mut Report) {
     }
 }
 
-/// Whether a member writes to or empties `entry`, which is in `member`, `snap` or the WAL directory. Raft snapshots are
-/// only read and unlinked, and anything else may be the operator's.
-fn is_in_use(dir: &DataDir, entry: &Path) -> bool {
-    let name = entry.file_name().unwrap_or_default().to_string_lossy();
-    let is_in = |parent: &Path| entry.parent() == Some(parent);
-    let is_database = entry == dir.db() || Sidecar::all(&dir.db()).iter().any(|file| file == entry);
-    let is_store = name == LSM || (name.starts_with("tmp") && entry.is_dir());
-    is_database
-        || (is_in(&dir.snap) && is_store)
-        || (is_in(&dir.wal) && name.ends_with(".wal"))
-        || (is_in(&dir.member()) && MEMBER_ENTRIES.contains(&&*name))
-}
-
-/// Empty for a file, and for a directory that cannot be listed, which [`writable`] rejects.
-fn list(directory: &Path) -> impl Iterator<Item = PathBuf> + use<> {
-    let entries = directory.read_dir().into_iter().flatten().flatten();
-    entries.map(|entry| entry.path())
-}
-
-/// The first path at or below `top` that is not writable. Only a link at `top` is descended into, so there are no cycles.
-fn first_denied(top: &Path) -> Option<(PathBuf, io::Error)> {
-    let mut pending = vec![top.to_owned()];
-    while let Some(path) = pending.pop() {
-        if let Err(error) = writable(&path) {
-            return Some((path, error));
-        }
-        if path == top || !path.is_symlink() {
-            pending.extend(list(&path).filter(|entry| !entry.ends_with(LOST_AND_FOUND)));
+/// The unwritable paths below `directories`, without the contents of those paths. The first directory is the root, which
+/// is skipped because it may be a volume with other contents.
+fn unwritable_contents(directories: &[PathBuf], stores: &Path) -> Vec<(PathBuf, io::Error)> {
+    let (mut pending, mut found) = (directories[1..].to_vec(), Vec::new());
+    while let Some(parent) = pending.pop() {
+        // A file has no entries, and a directory that cannot be listed is reported as unwritable.
+        for entry in parent.read_dir().into_iter().flatten().flatten() {
+            let path = entry.path();
+            if directories.contains(&path) || path.ends_with(LOST_AND_FOUND) {
+                continue;
+            }
+            match writable(&path) {
+                Err(error) => found.push((path, error)),
+                // Other symbolic links could form a cycle.
+                Ok(()) if path == stores || !path.is_symlink() => pending.push(path),
+                Ok(()) => {}
+            }
         }
     }
-    None
+    found.sort_by(|(a, _), (b, _)| a.cmp(b));
+    found
+}
+
+/// Whether the member must not start while `path` is unwritable. It modifies the database and the WAL in place. Its other
+/// files are replaced by renaming, or are only unlinked, and the rest may be the operator's.
+fn is_blocking(dir: &DataDir, path: &Path) -> bool {
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let parent = parent_dir(path);
+    if path.starts_with(dir.snap.join(LSM)) {
+        let is_numbered = name.len() == 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
+        let is_store = path.is_dir() && (name == LSM || is_numbered);
+        return is_store || matches!(&*name, "lock" | "manifest") || name.ends_with(".log");
+    }
+    let is_side_file = parent == dir.member() && MEMBER_ENTRIES.contains(&&*name) && path.is_file();
+    path == dir.db()
+        || (parent == dir.wal && SegmentName::parse(&name).is_some())
+        || (is_side_file && accessat(CWD, path, Access::READ_OK, AtFlags::EACCESS).is_err())
 }
 
 /// A missing path is writable if it can be created.
