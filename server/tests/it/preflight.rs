@@ -150,19 +150,24 @@ fn every_unwritable_file_of_a_member_is_reported() {
         let mut group = single(varve("3.6"), &["--snapshot-count=5", engine]);
         group.seats[0].stop();
         let member = group.seats[0].data_dir.join("member");
-        let store = match engine {
-            "--backend=lsm" => member.join("snap/lsm/0000000000000001"),
-            _ => member.join("snap"),
-        };
-        fs::write(store.join("manifest.bak"), "").unwrap();
-        fs::write(member.join("wal/backup.wal"), "").unwrap();
+        fs::create_dir(member.join("snap/tmp-lsm")).unwrap();
+        for name in ["snap/db.bak", "wal/backup.wal"] {
+            fs::write(member.join(name), "").unwrap();
+        }
+        if engine == "--backend=lsm" {
+            fs::create_dir(member.join("snap/lsm/new")).unwrap();
+            let store = member.join("snap/lsm/0000000000000001");
+            for name in ["manifest.bak", "tmp.manifest", "convert.log"] {
+                fs::write(store.join(name), "").unwrap();
+            }
+        }
         for path in listing(&member).into_keys() {
             let original = path.metadata().unwrap().permissions();
             let read_only = fs::Permissions::from_mode(original.mode() & !0o222);
             fs::set_permissions(&path, read_only).unwrap();
             let name = path.file_name().unwrap().to_str().unwrap();
             let is_modified = path.is_dir()
-                || matches!(name, "db" | "lock" | "manifest")
+                || matches!(name, "db" | "lock" | "manifest" | "tmp.manifest")
                 || (name.starts_with('0') && (name.ends_with(".log") || name.ends_with(".wal")));
             let denial = format!("cannot write to {}:", path.display());
             expect(&mut unprivileged(&group), i32::from(is_modified), &denial);

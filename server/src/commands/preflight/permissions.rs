@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::process::geteuid;
-use varve_state::directory::layout::{DataDir, LSM, MEMBER_ENTRIES};
+use varve_state::directory::layout::{DataDir, LSM, MEMBER_ENTRIES, REPLACED_LSM};
 use varve_vfs::parent_dir;
 use varve_wal::SegmentName;
 
@@ -104,15 +104,28 @@ fn unwritable_contents(directories: &[PathBuf], stores: &Path) -> Vec<(PathBuf, 
     found
 }
 
-/// Whether the member must not start while `path` is unwritable. It modifies the database and the WAL in place. Its other
-/// files are replaced by renaming, or are only unlinked, and the rest may be the operator's.
+/// Whether the member must not start while `path` is unwritable. It modifies the database and the WAL in place, and
+/// empties leftover stores. It replaces its other files by renaming, and the rest may be the operator's.
 fn is_blocking(dir: &DataDir, path: &Path) -> bool {
     let name = path.file_name().unwrap_or_default().to_string_lossy();
     let parent = parent_dir(path);
-    if path.starts_with(dir.snap.join(LSM)) {
-        let is_numbered = name.len() == 16 && name.bytes().all(|byte| byte.is_ascii_hexdigit());
-        let is_store = path.is_dir() && (name == LSM || is_numbered);
-        return is_store || matches!(&*name, "lock" | "manifest") || name.ends_with(".log");
+    let is_number =
+        |text: &str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
+    if path.starts_with(dir.snap.join(REPLACED_LSM)) {
+        return path.is_dir();
+    }
+    if let Ok(below) = path.strip_prefix(dir.snap.join(LSM)) {
+        let names: Vec<_> = below
+            .iter()
+            .map(|name| name.to_str().unwrap_or_default())
+            .collect();
+        return match names[..] {
+            [] | ["new"] => true,
+            [store] => is_number(store),
+            [store, "lock" | "manifest" | "tmp.manifest"] => is_number(store),
+            [store, file] => is_number(store) && file.strip_suffix(".log").is_some_and(is_number),
+            _ => false,
+        };
     }
     let is_side_file = parent == dir.member() && MEMBER_ENTRIES.contains(&&*name) && path.is_file();
     path == dir.db()
