@@ -155,8 +155,9 @@ fn every_unwritable_file_of_a_member_is_reported() {
             fs::write(member.join(name), "").unwrap();
         }
         if engine == "--backend=lsm" {
-            fs::create_dir(member.join("snap/lsm/new")).unwrap();
+            fs::create_dir_all(member.join("snap/lsm/new/nested")).unwrap();
             let store = member.join("snap/lsm/0000000000000001");
+            fs::create_dir(store.join("backup")).unwrap();
             for name in ["manifest.bak", "tmp.manifest", "convert.log"] {
                 fs::write(store.join(name), "").unwrap();
             }
@@ -168,7 +169,8 @@ fn every_unwritable_file_of_a_member_is_reported() {
             let name = path.file_name().unwrap().to_str().unwrap();
             let is_modified = path.is_dir()
                 || matches!(name, "db" | "lock" | "manifest" | "tmp.manifest")
-                || (name.starts_with('0') && (name.ends_with(".log") || name.ends_with(".wal")));
+                || (name.starts_with('0')
+                    && matches!(name.rsplit_once('.'), Some((_, "log" | "wal"))));
             let denial = format!("cannot write to {}:", path.display());
             expect(&mut unprivileged(&group), i32::from(is_modified), &denial);
             fs::set_permissions(&path, original).unwrap();

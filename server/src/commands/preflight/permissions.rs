@@ -120,8 +120,9 @@ fn is_blocking(dir: &DataDir, path: &Path) -> bool {
             .map(|name| name.to_str().unwrap_or_default())
             .collect();
         return match names[..] {
-            [] | ["new"] => true,
-            [store] => is_number(store),
+            [] => true,
+            // A store is removed with all of its contents once it has been replaced.
+            [store, ..] if path.is_dir() => store == "new" || is_number(store),
             [store, "lock" | "manifest" | "tmp.manifest"] => is_number(store),
             [store, file] => is_number(store) && file.strip_suffix(".log").is_some_and(is_number),
             _ => false,
