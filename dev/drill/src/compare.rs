@@ -320,6 +320,12 @@ impl Comparison {
                 let role = self.nodes[VARVE].call("RoleGet", &json!({"role": message["name"]}))?;
                 role.body["perm"].as_array().map_or(0, Vec::len) < 6
             }
+            // With both alarms raised, these releases enforce only the last, and neither once one is disarmed.
+            "Alarm" if self.etcd < [3, 6, 0] && message["action"] == 1 => {
+                let active = self.nodes[VARVE].call("Alarm", &json!({}))?;
+                let mut alarms = active.body["alarms"].as_array().into_iter().flatten();
+                alarms.all(|alarm| alarm["alarm"] == message["alarm"])
+            }
             // The voter would never start.
             "MemberAdd" => message["isLearner"] == true || message["peerURLs"].is_null(),
             // An outdated follower or leader loses the token, and the call times out.
