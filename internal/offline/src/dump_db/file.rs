@@ -350,7 +350,9 @@ impl DbFile {
                 self.path.display()
             );
         }
-        if self.log.is_some() {
+        if let Some(log) = &self.log {
+            // An earlier replay reads the live file, even if it is of the same commit as the copy.
+            log.borrow_mut().txid = None;
             // Applies the log before the database purges the part that the copy needs.
             self.look(|_| Ok(()))?;
         }

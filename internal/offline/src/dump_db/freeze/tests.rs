@@ -166,12 +166,14 @@ fn the_log_of_an_embedded_database_is_applied_to_the_copy() {
     // It is not pinned, because its writer starts later.
     let db = DbFile::locate_with_log(dir.path(), Duration::ZERO, false).unwrap();
     let embedded = open();
-    embedded.put("k", "second").unwrap();
     let mut revisions = Vec::new();
     let found = db.steady(|| {
-        // This commits the tree, so only the log has the next write.
-        embedded.verify()?;
-        embedded.put("k", "next")?;
+        // These commits reuse the pages that the previous pass has read.
+        for _ in 0..3 {
+            embedded.put("k", "in the tree")?;
+            embedded.verify()?;
+        }
+        embedded.put("k", "in the log")?;
         revisions.push(embedded.revision());
         crate::dump_db::hash_kv(&db, 0)
     });
