@@ -230,8 +230,8 @@ impl DbFile {
         };
         if !is_lsm && copy.get().is_none() {
             path = Db::beside_sidecars(&path)?;
-            if let Some(pinned) = Db::pin_if_running(&RealFs::shared(), &path)? {
-                copy = Ok(ReadOnlyFs::new(pinned).shared()).into();
+            if let Some(pinned) = pin(&path)? {
+                copy = Ok(pinned).into();
             }
         }
         Ok(Self {
@@ -339,9 +339,18 @@ impl DbFile {
     }
 
     fn freeze(&self) -> Result<()> {
+        let (fs, temp_dir) = (RealFs::shared(), self.temp_dir.as_deref());
+        // A `Db` may have started since the file was located.
+        self.switch_to(|| match pin(&self.path)? {
+            Some(pinned) => Ok(pinned),
+            None => freeze(&fs, &self.path, temp_dir, self.timeout, self.watched),
+        })
+    }
+
+    /// Makes all later reads use a commit that `capture` returns. Only the first call has an effect.
+    pub(super) fn switch_to(&self, capture: impl FnMut() -> Result<DynFs>) -> Result<()> {
         let copy = self.copy.get_or_init(|| {
-            let (fs, temp_dir) = (RealFs::shared(), self.temp_dir.as_deref());
-            let copy = freeze(&fs, &self.path, temp_dir, self.timeout, self.watched);
+            let copy = self.capture_with_log(capture);
             copy.map_err(|error| format!("{error:#}"))
         });
         if let Err(cause) = copy {
@@ -350,13 +359,37 @@ impl DbFile {
                 self.path.display()
             );
         }
-        if let Some(log) = &self.log {
-            // An earlier replay reads the live file, even if it is of the same commit as the copy.
-            log.borrow_mut().txid = None;
-            // Applies the log before the database purges the part that the copy needs.
-            self.look(|_| Ok(()))?;
-        }
         Ok(())
+    }
+
+    /// Captures a commit and applies the log to it at once, because the writer purges the log after its next commit.
+    fn capture_with_log(&self, mut capture: impl FnMut() -> Result<DynFs>) -> Result<DynFs> {
+        let Some(log) = &self.log else {
+            return capture();
+        };
+        let mut attempts = 0;
+        loop {
+            let fs = capture()?;
+            let txid = newest(&*fs.open(&self.path, OpenOptions::read_only())?);
+            let replayed = embedded::replay(&fs, &self.path);
+            attempts += 1;
+            let mut log = log.borrow_mut();
+            if let Err(error) = &replayed {
+                let is_overtaken = self.fingerprint() != Fingerprint::Commit(txid);
+                if is_overtaken && attempts < LIVE_ATTEMPTS {
+                    continue;
+                }
+                // A purged log looks corrupt, and the remedy for that would lose commits.
+                ensure!(
+                    !(is_overtaken && error.is_corruption()),
+                    "its writer purges the log faster than the file can be copied; close the database first"
+                );
+                log.error = Some(error.to_string());
+            }
+            // An earlier replay reads the live file, even if it is of the same commit.
+            (log.txid, log.replayed) = (txid, replayed.ok());
+            return Ok(fs);
+        }
     }
 
     fn is_copy(&self) -> bool {
@@ -405,6 +438,12 @@ impl DbFile {
         let file = file.with_context(|| format!("failed to open {}", self.path.display()))?;
         Ok(file.into())
     }
+}
+
+/// The newest commit of a running `Db` and its log, if the writer can keep them readable.
+fn pin(path: &Path) -> Result<Option<DynFs>> {
+    let pinned = Db::pin_if_running(&RealFs::shared(), path)?;
+    Ok(pinned.map(|fs| ReadOnlyFs::new(fs).shared()))
 }
 
 /// The database that a member would open in its snapshot directory, and whether it is an LSM store.

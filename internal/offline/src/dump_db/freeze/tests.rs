@@ -3,6 +3,7 @@ use std::path::PathBuf;
 
 use parking_lot::Mutex;
 use varve_backend::{Batch, Engine as _};
+use varve_mvcc::Db;
 use varve_vfs::RealFs;
 
 use super::*;
@@ -157,27 +158,108 @@ fn a_failure_is_not_reported_as_a_timeout() {
     assert!(error.unwrap_err().to_string().contains("set --temp-dir"));
 }
 
+/// Locates a database that has a log and no writer, so that it is not pinned.
+fn crashed_db(dir: &Path) -> DbFile {
+    Db::open(dir).unwrap().put("k", "first").unwrap();
+    std::fs::create_dir(dir.join("db.wal")).unwrap();
+    DbFile::locate_with_log(dir, Duration::ZERO, false).unwrap()
+}
+
+/// Reuses all pages of the current commit, and ends with a write to the log. Returns its revision.
+fn overwrite(writer: &Db) -> i64 {
+    for _ in 0..3 {
+        writer.put("k", "in the tree").unwrap();
+        writer.verify().unwrap();
+    }
+    writer.put("k", "in the log").unwrap()
+}
+
+fn copy_of(db: &DbFile) -> Result<DynFs> {
+    freeze(&RealFs::shared(), &db.path, None, Duration::ZERO, false)
+}
+
+fn revision_of(db: &DbFile) -> i64 {
+    let revision = crate::dump_db::hash_kv(db, 0).unwrap().current;
+    db.check_log_was_applied().unwrap();
+    revision
+}
+
+/// Restarts the writer, whose new log does not fit an earlier commit.
+fn purge(dir: &Path, writer: &mut Option<Db>) -> i64 {
+    *writer = None;
+    overwrite(&Db::open(dir).unwrap());
+    writer.insert(Db::open(dir).unwrap()).put("k", "v").unwrap()
+}
+
 #[test]
-fn the_log_of_an_embedded_database_is_applied_to_the_copy() {
+fn a_writer_that_starts_late_is_read_at_one_revision() {
     let dir = tempfile::tempdir().unwrap();
-    let open = || varve_mvcc::Db::open(dir.path()).unwrap();
-    open().put("k", "first").unwrap();
-    std::fs::create_dir(dir.path().join("db.wal")).unwrap();
-    // It is not pinned, because its writer starts later.
-    let db = DbFile::locate_with_log(dir.path(), Duration::ZERO, false).unwrap();
-    let embedded = open();
+    let db = crashed_db(dir.path());
+    let writer = Db::open(dir.path()).unwrap();
     let mut revisions = Vec::new();
     let found = db.steady(|| {
-        // These commits reuse the pages that the previous pass has read.
-        for _ in 0..3 {
-            embedded.put("k", "in the tree")?;
-            embedded.verify()?;
-        }
-        embedded.put("k", "in the log")?;
-        revisions.push(embedded.revision());
+        revisions.push(overwrite(&writer));
         crate::dump_db::hash_kv(&db, 0)
     });
-    // The copy was made before the last pass.
+    // The commit was captured before the last pass.
     assert_eq!(found.unwrap().current, revisions[revisions.len() - 2]);
     db.check_log_was_applied().unwrap();
+}
+
+#[cfg(all(target_os = "linux", target_pointer_width = "64"))]
+#[test]
+fn a_writer_that_starts_late_is_pinned_and_not_copied() {
+    let dir = tempfile::tempdir().unwrap();
+    drop(Db::open(dir.path()).unwrap());
+    let missing = dir.path().join("missing");
+    let db = DbFile::locate_in(dir.path(), Duration::ZERO, false, Some(&missing)).unwrap();
+    let writer = Db::open(dir.path()).unwrap();
+    let verdict = db.steady(|| {
+        overwrite(&writer);
+        Verdict::of(&db)
+    });
+    assert_eq!(verdict.unwrap().error(), None);
+}
+
+#[test]
+fn the_log_is_applied_once_to_the_copy_and_not_to_the_live_file() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = crashed_db(dir.path());
+    let writer = Db::open(dir.path()).unwrap();
+    let revision = overwrite(&writer);
+    assert_eq!(revision_of(&db), revision);
+    db.switch_to(|| copy_of(&db)).unwrap();
+    let mut writer = Some(writer);
+    purge(dir.path(), &mut writer);
+    // The outer one of two nested reads makes this call.
+    db.switch_to(|| copy_of(&db)).unwrap();
+    assert_eq!(revision_of(&db), revision);
+}
+
+#[test]
+fn a_copy_whose_log_was_purged_is_made_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = crashed_db(dir.path());
+    let (mut writer, mut revision) = (None, None);
+    let capture = || {
+        let copy = copy_of(&db);
+        revision.get_or_insert_with(|| purge(dir.path(), &mut writer));
+        copy
+    };
+    db.switch_to(capture).unwrap();
+    assert_eq!(Some(revision_of(&db)), revision);
+}
+
+#[test]
+fn a_log_that_is_always_purged_is_not_reported_as_corrupt() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = crashed_db(dir.path());
+    let mut writer = None;
+    let error = db.switch_to(|| {
+        let copy = copy_of(&db);
+        purge(dir.path(), &mut writer);
+        copy
+    });
+    let error = error.unwrap_err().to_string();
+    assert!(error.ends_with("close the database first"), "{error}");
 }
