@@ -373,16 +373,18 @@ impl DbFile {
             let txid = newest(&*fs.open(&self.path, OpenOptions::read_only())?);
             let replayed = embedded::replay(&fs, &self.path);
             attempts += 1;
+            let is_overtaken = self.fingerprint() != Fingerprint::Commit(txid);
+            // Closing the database removes the log.
+            let lacks_log = replayed.is_err() || embedded::log_of(&fs, &self.path).is_none();
+            if is_overtaken && lacks_log && attempts < LIVE_ATTEMPTS {
+                continue;
+            }
             let mut log = log.borrow_mut();
             if let Err(error) = &replayed {
-                let is_overtaken = self.fingerprint() != Fingerprint::Commit(txid);
-                if is_overtaken && attempts < LIVE_ATTEMPTS {
-                    continue;
-                }
                 // A purged log looks corrupt, and the remedy for that would lose commits.
                 ensure!(
                     !(is_overtaken && error.is_corruption()),
-                    "its writer purges the log faster than the file can be copied; close the database first"
+                    "its log is either corrupt, or purged faster than the file can be copied; close the database first"
                 );
                 log.error = Some(error.to_string());
             }

@@ -251,7 +251,23 @@ fn a_copy_whose_log_was_purged_is_made_again() {
 }
 
 #[test]
-fn a_log_that_is_always_purged_is_not_reported_as_corrupt() {
+fn a_copy_whose_writer_has_closed_is_made_again() {
+    let dir = tempfile::tempdir().unwrap();
+    let db = crashed_db(dir.path());
+    let (mut writer, mut revision) = (Some(Db::open(dir.path()).unwrap()), 0);
+    let capture = || {
+        let copy = copy_of(&db);
+        if let Some(writer) = writer.take() {
+            revision = overwrite(&writer);
+        }
+        copy
+    };
+    db.switch_to(capture).unwrap();
+    assert_eq!(revision_of(&db), revision);
+}
+
+#[test]
+fn a_log_that_is_always_purged_is_not_to_be_moved_aside() {
     let dir = tempfile::tempdir().unwrap();
     let db = crashed_db(dir.path());
     let mut writer = None;
