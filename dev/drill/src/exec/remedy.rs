@@ -15,7 +15,7 @@ use crate::files;
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Harms, Member, Program};
 use crate::model::Extent;
-use crate::plan::{File, Name, Others, Pace, Part, Shutdown, Tool};
+use crate::plan::{File, Layout, Name, Others, Pace, Part, Shutdown, Tool};
 use crate::programs::run;
 
 impl World {
@@ -330,7 +330,11 @@ impl World {
             "To accept it, pass ",
             "To return to it, pass ",
         ];
-        self.stop_all(&[peers, &[name]].concat(), Shutdown::Kill)?;
+        // The command refuses while a learner that may have later writes is running.
+        let history = self.members[&name].history();
+        let mut learners = self.select(|member| member.history() == history && !member.is_retired);
+        learners.retain(|learner| *learner != name && !peers.contains(learner));
+        self.stop_all(&[peers, &learners, &[name]].concat(), Shutdown::Kill)?;
         self.take_over_disk(name)?;
         let mut path = self
             .programs
@@ -364,8 +368,14 @@ impl World {
             choice = offered.split(", or else ").next().map(str::to_owned);
             result = recover(choice.as_deref().unwrap_or_default());
         }
-        if result.is_err() {
+        if let Err(error) = &result {
+            let needs_one_volume = self.settings.layout == Layout::DatabaseMount
+                && error.contains("Put the whole data directory on that volume first");
+            require(!needs_one_volume, "the volume must be mounted elsewhere")?;
             return Ok(false);
+        }
+        for learner in learners {
+            self.member(learner).is_retired = true;
         }
         // A history that never served has archived nothing, so the archive has an earlier one's data.
         let is_foreign = self.settings.archive
