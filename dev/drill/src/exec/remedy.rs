@@ -369,7 +369,9 @@ impl World {
             result = recover(choice.as_deref().unwrap_or_default());
         }
         if let Err(error) = &result {
+            // Without a database, the caller has other remedies to try.
             let needs_one_volume = self.settings.layout == Layout::DatabaseMount
+                && self.has_database(name)
                 && error.contains("Put the whole data directory on that volume first");
             require(!needs_one_volume, "the volume must be mounted elsewhere")?;
             return Ok(false);
