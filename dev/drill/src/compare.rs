@@ -153,6 +153,9 @@ impl Comparison {
             self.omitted, self.step
         );
         self.finish_watches()?;
+        if self.etcd < [3, 5, 0] {
+            self.store_consistent_index()?;
+        }
         self.compare_state()?;
         self.swap_programs()?;
         self.compare_state()
@@ -309,6 +312,7 @@ impl Comparison {
             "V2" => self.etcd < [3, 6, 0],
             "Defragment" => self.may_defragment,
             _ if message.is_null() => true,
+            "Txn" => !differences::may_shrink_below_limit(message),
             // The drill could no longer log in as root.
             "UserAdd" | "UserChangePassword" if message["name"] == "root" => {
                 PASSWORDS.iter().any(|known| message["password"] == *known)
@@ -433,6 +437,20 @@ impl Comparison {
             if let Some(text) = compare(&responses) {
                 self.note_difference("Watch", format!("for the stream of step {step}, {text}"))?;
             }
+        }
+        Ok(())
+    }
+
+    /// etcd 3.4 stores the index only when keys, users or roles change. A restart applies the later entries again, and
+    /// one that was rejected can then succeed. This adds a role, because alarms reject puts.
+    fn store_consistent_index(&mut self) -> Result<()> {
+        for node in &mut self.nodes[..=MIXED] {
+            let response = node.call("RoleAdd", &json!({"name": "last"}))?;
+            ensure!(
+                response.is_ok(),
+                "failed to add a role on {}: {response}",
+                node.name
+            );
         }
         Ok(())
     }

@@ -29,6 +29,7 @@ enum Effect {
 
 const NOT_CAPABLE: &str = "etcdserver: not capable";
 const NO_SPACE: &str = "etcdserver: mvcc: database space exceeded";
+const CORRUPT: &str = "etcdserver: corrupt cluster";
 const PERMISSION_DENIED: u64 = 7;
 
 /// The errors of checks that the outdated releases lack.
@@ -58,13 +59,16 @@ const DIFFERENCES: &[(&str, Effect)] = &[
         }
     })),
     (WITHOUT_LOGIN, Effect::Skip(|it| {
-        let is_malformed = it.message.is_null() || it.message.to_string().len() > MAX_REQUEST_BYTES;
+        let is_malformed = it.message.is_null() || may_be_too_large(it.message);
         it.is_denied() && (is_malformed || matches!(it.method(), "MemberAdd" | "MemberUpdate"))
     })),
     (WITHOUT_LOGIN, Effect::Mask(|it, response| {
         if it.method() == "Watch" && it.messages().to_string().contains(r#""start_revision":-"#) {
             mask(&mut response.body, &["cancel_reason"]);
         }
+    })),
+    ("A request over `--max-request-bytes`, during an alarm", Effect::Skip(|it| {
+        it.has_alarm && may_be_too_large(it.message) && [NO_SPACE, CORRUPT].contains(&it.varve.error.as_str())
     })),
     ("A request field with the wrong wire type", Effect::Skip(|it| {
         it.etcd >= [3, 7, 0] && it.request.form == Form::Mistyped && it.is_undecodable()
@@ -236,12 +240,37 @@ fn has_unbounded_delete(message: &Value) -> bool {
 fn has_reversed_range(message: &Value) -> bool {
     let mut found = false;
     visit(&mut message.clone(), &mut |range| {
-        // Escapes sort before letters, which is wrong only for `\xff`.
-        let [key, end] = ["key", "range_end"]
-            .map(|field| range[field].as_str().map(|text| text.replace("\\xff", "~")));
-        found |= end.as_ref().is_some_and(|end| end != "\\x00") && end < key;
+        let [key, end] = ["key", "range_end"].map(|field| range[field].as_str().map(unescape));
+        found |= end.as_ref().is_some_and(|end| end != b"\0") && end < key;
     });
     found
+}
+
+/// The inverse of `escape_ascii`, whose output does not sort as the bytes do.
+fn unescape(mut text: &str) -> Vec<u8> {
+    let next = || {
+        let (byte, rest) = (0..=u8::MAX)
+            .find_map(|byte| Some((byte, text.strip_prefix(&byte.escape_ascii().to_string())?)))?;
+        text = rest;
+        Some(byte)
+    };
+    std::iter::from_fn(next).collect()
+}
+
+/// The JSON form is longer than the encoded message, so this errs only towards `true`.
+fn may_be_too_large(message: &Value) -> bool {
+    message.to_string().len() > MAX_REQUEST_BYTES
+}
+
+/// Whether only Varve might accept a transaction, because it drops the value of a comparison with an unknown enum.
+pub(super) fn may_shrink_below_limit(txn: &Value) -> bool {
+    let is_known = |value: &Value, count| (0..count).contains(&value.as_i64().unwrap_or_default());
+    let mut found = false;
+    visit(&mut txn.clone(), &mut |level| {
+        let mut comparisons = level["compare"].as_array().into_iter().flatten();
+        found |= comparisons.any(|it| !is_known(&it["result"], 4) || !is_known(&it["target"], 5));
+    });
+    found && may_be_too_large(txn)
 }
 
 impl Exchange<'_> {
@@ -294,6 +323,20 @@ pub(super) fn drop_rows(rows: &mut Vec<Value>, etcd: Version) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_range_is_reversed_by_the_order_of_its_bytes() {
+        let keys: [&[u8]; 9] = [
+            b"a", b"a\0", b"a\n", b"a/1", b"a0", b"a\\x00", b"a~", b"a\xfe", b"\xff",
+        ];
+        for key in keys {
+            for end in keys {
+                let [from, to] = [key, end].map(|bytes| bytes.escape_ascii().to_string());
+                let range = serde_json::json!({"key": from, "range_end": to});
+                assert_eq!(has_reversed_range(&range), end < key, "{range}");
+            }
+        }
+    }
 
     #[test]
     fn every_difference_is_documented() {
