@@ -41,8 +41,12 @@ def pages(*names: str) -> Paths:
 
 
 SUITES = only(*TESTS, "benches/*", "dev/*", "packaging/monitoring/*")
+# The drill is a separate program, which the cluster tests do not run.
+CLUSTER_SUITES = Paths(SUITES.include, (*SUITES.exclude, "dev/drill/*"))
 STORAGE_AND_TESTS = only(*STORAGE_CRATES)
 DRILL = Paths(("dev/drill/*", *pages("production", "reference/varve").include), ("*/README.md",))
+# Only plans that consist of requests reach the comparison.
+OPERATOR_DRILL = Paths(DRILL.include, (*DRILL.exclude, "dev/drill/src/compare*", "dev/drill/comparisons/*"))
 CROSS_BUILD = only(".ci/check-target", ".ci/sysroot")
 WINE = only(".ci/wine", ".ci/sysroot", "dev/released/*")
 BENCHMARKS = ".ci/release/benchmarks.py"
@@ -60,7 +64,7 @@ STEPS = [
     on_source("test", PROGRAMS, SUITES, pages("*"), Paths(("*/README.md",))),
     on_source("test_slow", PROGRAMS, SUITES, pages("forensics")),
     on_source("test_lsm", PROGRAMS, SUITES),
-    on_source("cluster_long", PROGRAMS, SUITES),
+    on_source("cluster_long", PROGRAMS, CLUSTER_SUITES),
     on_source("examples", PROGRAMS, PAGE_RUNNER, Paths(("*/README.md",), ("docs/*", "dev/*", "benches/*"))),
     on_packages("suite_long", only(".ci/suite*")),
     on_source("macos", PROGRAMS, SUITES, CROSS_BUILD),
@@ -72,9 +76,9 @@ STEPS = [
     on_source("targets", STORAGE_AND_TESTS, CROSS_BUILD),
     on_source("wine_long", PROGRAMS, STORAGE_AND_TESTS, WINE, CROSS_BUILD, only("client/examples/*")),
     on_packages("powercut", only("dev/powercut/*")),
-    on_packages("drill_remedies", DRILL),
-    on_packages("drill_long", DRILL, PREVIOUS),
-    on_packages("disasters_long", DRILL),
+    on_packages("drill_remedies", OPERATOR_DRILL),
+    on_packages("drill_long", OPERATOR_DRILL, PREVIOUS),
+    on_packages("disasters_long", OPERATOR_DRILL),
     on_packages("requests_long", DRILL),
     on_source("robustness_long", PROGRAMS, only(".ci/robustness*")),
 ]

@@ -87,6 +87,19 @@ class Recording(unittest.TestCase):
                 self.commit(changed)
                 self.assertEqual(self.passed(), names - due)
 
+    def test_a_change_to_the_drill_makes_only_the_steps_that_run_it_due(self) -> None:
+        names = {"packages", "cluster_long", "drill_long", "requests_long"}
+        cases = {
+            "dev/drill/src/main.rs": {"drill_long", "requests_long"},
+            "dev/drill/src/compare/audit.rs": {"requests_long"},
+            "dev/features/src/lib.rs": {"cluster_long"},
+        }
+        for changed, due in cases.items():
+            with self.subTest(changed):
+                self.run_steps(*sorted(names))
+                self.commit(changed)
+                self.assertEqual(self.passed(), names - due)
+
     def test_a_failure_removes_an_earlier_pass(self) -> None:
         self.run_steps("sim", "targets")
         self.failing = {"sim"}
