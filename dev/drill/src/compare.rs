@@ -322,7 +322,8 @@ impl Comparison {
             // In a longer list, the order of equal keys depends on the Go release.
             "RoleGrantPermission" if differences::is_outdated(self.etcd) => {
                 let role = self.nodes[VARVE].call("RoleGet", &json!({"role": message["name"]}))?;
-                role.body["perm"].as_array().map_or(0, Vec::len) < 6
+                // For root, the response has one fixed permission instead of the stored list.
+                message["name"] != "root" && role.body["perm"].as_array().map_or(0, Vec::len) < 6
             }
             // With both alarms raised, these releases enforce only the last, and neither once one is disarmed.
             "Alarm" if self.etcd < [3, 6, 0] && message["action"] == 1 => {
