@@ -11,6 +11,7 @@ use varve_backend::{Backend, Direction, KeyRange, Snapshot};
 use crate::error::{Error, Result};
 use crate::index::IndexView;
 use crate::read::ReadView;
+use crate::rebuild::rows_between;
 use crate::record::Record;
 use crate::revision::{Revision, RowKey};
 use crate::schema::{self, KEY, META};
@@ -41,9 +42,22 @@ fn append_row(hash: u32, key: &[u8], value: &[u8]) -> u32 {
     crc32c::crc32c_append(crc32c::crc32c_append(hash, key), value)
 }
 
-/// The hash of bucket `key` at `revision`, by the rules of etcd 3.4.34, 3.5.16 and 3.6. `None` if `proceed`, which is
-/// called for each row, returns false.
-fn hash_kv(view: &ReadView, revision: i64, proceed: &dyn Fn() -> bool) -> Result<Option<HashKv>> {
+/// The two differ only at a revision that deletes and recreates every live key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Rules {
+    /// Those of etcd 3.4.34, 3.5.16 and later.
+    Etcd,
+    /// Those of every release's archives and state comparisons.
+    Stable,
+}
+
+/// The hash of bucket `key` at `revision`. `None` if `proceed`, which is called for each row, returns false.
+fn hash_kv(
+    view: &ReadView,
+    revision: i64,
+    rules: Rules,
+    proceed: &dyn Fn() -> bool,
+) -> Result<Option<HashKv>> {
     let (current, compacted) = (view.revision(), view.compact_revision());
     if revision > 0 && revision < compacted {
         return Err(Error::Compacted);
@@ -55,7 +69,8 @@ fn hash_kv(view: &ReadView, revision: i64, proceed: &dyn Fn() -> bool) -> Result
     let index = &view.published.index;
     // With nothing to keep, etcd skips nothing; of that, what a compaction under way has yet to
     // delete is left out here, so that the hash does not depend on how far it has come.
-    let keeps_something = index.any_at(at)?;
+    let keeps_something =
+        index.any_at(at)? && (rules == Rules::Stable || !etcd_overlooks_all_keys(view, at)?);
     let mut hash = crc32c::crc32c(KEY.as_bytes());
     let range = KeyRange {
         start: RowKey::put(Revision::new(0, 0)).encode(),
@@ -101,8 +116,48 @@ impl ReadView {
         revision: i64,
         proceed: &dyn Fn() -> bool,
     ) -> Result<Option<HashKv>> {
-        Error::heard(&self.view, hash_kv(self, revision, proceed))
+        Error::heard(&self.view, hash_kv(self, revision, Rules::Etcd, proceed))
     }
+
+    /// Like [`hash_kv_while`](Self::hash_kv_while), for a hash that is stored or compared with another Varve release's.
+    #[doc(hidden)]
+    pub fn stable_hash_kv_while(
+        &self,
+        revision: i64,
+        proceed: &dyn Fn() -> bool,
+    ) -> Result<Option<HashKv>> {
+        Error::heard(&self.view, hash_kv(self, revision, Rules::Stable, proceed))
+    }
+}
+
+/// etcd does not count a key as live at a revision that deleted and recreated it.
+fn etcd_overlooks_all_keys(view: &ReadView, at: i64) -> Result<bool> {
+    Ok(at > view.compact_revision()
+        && view.published.index.all_recreated_at(at)?
+        && !etcd_may_lack_rows(view)?)
+}
+
+/// etcd's compaction loses the puts that recreate a key in the compaction's own revision. Ours removes their
+/// tombstones instead, and only a gap in the sub-revisions remains. For a client that always recreates the same keys,
+/// etcd then has no compacted rows to hash.
+fn etcd_may_lack_rows(view: &ReadView) -> Result<bool> {
+    let compacted = view.compact_revision();
+    if compacted < 1 {
+        return Ok(false);
+    }
+    let range = rows_between(Some(compacted - 1), compacted);
+    let mut rows = view.view.scan(KEY, &range, Direction::Forward)?;
+    let mut survivors = 0;
+    while let Some((key, value)) = rows.next()? {
+        let row = RowKey::decode(&key)?;
+        if survives(&view.published.index, row, &value, compacted)? {
+            if !row.tombstone && row.revision.sub > survivors {
+                return Ok(true);
+            }
+            survivors += 1;
+        }
+    }
+    Ok(false)
 }
 
 /// Whether the row is what a reader at `at` finds under its key.

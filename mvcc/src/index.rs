@@ -514,4 +514,24 @@ impl IndexView {
         self.search(Bounds::ALL, at, Order::Forward, |_| true, found)?;
         Ok(any)
     }
+
+    /// Whether main revision `at` deleted and recreated every key that is visible at it. Revision `at - 1` must be readable.
+    pub(crate) fn all_recreated_at(&self, at: i64) -> Loaded<bool> {
+        let (mut created, mut has_older) = (Vec::<Vec<u8>>::new(), false);
+        let found = |version: Version<'_>| {
+            has_older = version.found.created < at;
+            if has_older {
+                return ControlFlow::Break(());
+            }
+            created.push(version.key.parts().concat());
+            ControlFlow::Continue(())
+        };
+        self.search(Bounds::ALL, at, Order::Forward, |_| true, found)?;
+        for key in created {
+            if self.get(&key, at - 1)?.is_none() {
+                return Ok(false);
+            }
+        }
+        Ok(!has_older)
+    }
 }

@@ -325,6 +325,13 @@ impl Comparison {
                 // For root, the response has one fixed permission instead of the stored list.
                 message["name"] != "root" && role.body["perm"].as_array().map_or(0, Vec::len) < 6
             }
+            // Later releases changed the hash at a revision that recreates every key.
+            "HashKV" if differences::is_outdated(self.etcd) => {
+                let all = json!({"key": "AA==", "range_end": "AA==", "keys_only": true});
+                let range = self.nodes[VARVE].call("Range", &all)?.body;
+                let is_older = |kv: &Value| kv["create_revision"] != range["header"]["revision"];
+                (range["kvs"].as_array()).is_none_or(|kvs| kvs.iter().any(is_older))
+            }
             // With both alarms raised, these releases enforce only the last, and neither once one is disarmed.
             "Alarm" if self.etcd < [3, 6, 0] && message["action"] == 1 => {
                 let active = self.nodes[VARVE].call("Alarm", &json!({}))?;

@@ -148,6 +148,50 @@ fn a_hash_with_nothing_to_keep_does_not_depend_on_how_far_a_compaction_has_come(
 }
 
 #[test]
+fn a_revision_that_recreates_keys_has_the_hash_of_etcd_3_6_and_3_7() {
+    // Commas separate transactions, and `-b` deletes all keys from `b` on. A compaction precedes the last transaction.
+    // The second hash is the one in 0.4's archives, where it differs.
+    for (earlier, last, expected, stable) in [
+        ("a", "-a a", 3_026_814_743, Some(299_175_983)),
+        ("a b", "-a a", 1_807_197_483, Some(3_218_882_884)),
+        ("a, b, -b", "-a a", 3_221_953_468, Some(1_706_527_876)),
+        ("a, b -b", "-a a", 2_823_407_783, Some(234_184_607)),
+        // etcd sees a new or untouched key.
+        ("a", "-a a b", 78_591_197, None),
+        ("a b", "-b b", 3_534_929_426, None),
+        // etcd's compaction has lost the recreated key's row.
+        ("a, -a a", "-a a", 234_184_607, None),
+        ("a b, -a b", "-a b", 1_798_203_034, None),
+    ] {
+        let engine = Arc::new(MemoryEngine::new());
+        let store = open_on(engine.clone(), manual_options());
+        let apply = |operations: &str| {
+            let mut txn = store.write();
+            for operation in operations.split_whitespace() {
+                match operation.strip_prefix('-') {
+                    Some(from) => _ = txn.delete_range(&owned(from), &owned("z")).unwrap(),
+                    None => _ = txn.put(owned(operation), owned("v"), 0).unwrap(),
+                }
+            }
+            txn.end();
+        };
+        earlier.split(',').for_each(apply);
+        compact(&store, store.revision());
+        apply(last);
+        let hash = |store: &Store| store.hash_kv(0).unwrap().hash;
+        let pending = hash(&store);
+        finish_compaction(&store);
+        let finished = hash(&store);
+        let archived = store.read().stable_hash_kv_while(0, &|| true).unwrap();
+        assert_eq!(archived.unwrap().hash, stable.unwrap_or(expected));
+        store.close().unwrap();
+        let reopened = hash(&open_on(engine, manual_options()));
+        let found = [pending, finished, reopened];
+        assert_eq!(found, [expected; 3], "{earlier}; {last}");
+    }
+}
+
+#[test]
 fn a_backlog_merges_and_keeps_the_newest_hashes() {
     let run = |waits: bool| {
         let store = open_on(Arc::new(MemoryEngine::new()), manual_options());

@@ -124,9 +124,10 @@ impl Source for MemberSource {
     }
 
     fn checkpoint(&self, revision: i64) -> Option<Checkpoint> {
-        let hash = self.readers.hash_kv(&self.tap.store, revision).ok()?;
-        (revision > self.tap.store.compact_revision())
-            .then(|| Checkpoint::new(revision, hash.compact_revision, hash.hash))
+        let is_uncompacted = || revision > self.tap.store.compact_revision();
+        let hash = is_uncompacted().then(|| self.readers.hash_kv(&self.tap.store, revision))?;
+        let hash = hash.ok()?;
+        is_uncompacted().then(|| Checkpoint::new(revision, hash.compact_revision, hash.hash))
     }
 }
 

@@ -96,7 +96,7 @@ impl Pinned {
         view: &ReadView,
         proceed: &dyn Fn() -> bool,
     ) -> varve_mvcc::Result<Option<Digest>> {
-        let Some(keys) = view.hash_kv_while(0, proceed)? else {
+        let Some(keys) = view.stable_hash_kv_while(0, proceed)? else {
             return Ok(None);
         };
         let rows = view.backend_view();

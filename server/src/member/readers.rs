@@ -182,12 +182,12 @@ impl Readers {
         Ok(held)
     }
 
-    /// [`Store::hash_kv`] for a background task.
+    /// The hash that an archive stores, for a background task.
     pub(crate) fn hash_kv(&self, store: &Store, revision: i64) -> Result<HashKv, String> {
         let held = self
             .hold("hash", ())
             .map_err(|yielded| yielded.to_string())?;
-        held.scan(|(), proceed| store.hash_kv_while(revision, proceed))
+        held.scan(|(), proceed| store.read().stable_hash_kv_while(revision, proceed))
     }
 
     /// Revokes all snapshots, because a commit has lacked space.

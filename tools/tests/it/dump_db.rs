@@ -178,6 +178,46 @@ fn a_database_of_ours_is_hashed_as_the_store_hashes_it() {
 }
 
 #[test]
+fn revisions_that_recreate_keys_are_hashed_as_the_store_hashes_them() {
+    let scratch = tempfile::tempdir().unwrap();
+    let path = scratch.path().join("db");
+    let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+    let backend = Backend::open(Arc::new(engine), BackendOptions::default()).unwrap();
+    let options = StoreOptions {
+        manual: true,
+        ..StoreOptions::default()
+    };
+    let store = Store::open(backend, options).unwrap();
+    let mut random = fastrand::Rng::with_seed(1);
+    for round in 0..100 {
+        if random.bool() {
+            let newest = store.revision();
+            let mut txn = store.write();
+            txn.compact(newest).unwrap();
+            txn.end();
+        }
+        let mut txn = store.write();
+        if random.u8(..4) > 0 {
+            let from = format!("k{}", random.u8(..4) / 3);
+            txn.delete_range(&from.into(), &"z".into()).unwrap();
+        }
+        for _ in 0..random.u8(1..3) {
+            let key = format!("k{}", random.u8(..2));
+            txn.put(key.into(), "v".into(), 0).unwrap();
+        }
+        txn.end();
+        // The other rounds leave a compaction pending.
+        if random.bool() {
+            while store.step_compaction().unwrap() {}
+        }
+        store.backend().force_commit().unwrap();
+        let expected = store.hash_kv(0).unwrap();
+        let expected = (expected.hash, expected.compact_revision);
+        assert_eq!(hash_kv(&path, 0), Ok(expected), "round {round}");
+    }
+}
+
+#[test]
 fn paths_lead_to_the_database_or_are_refused() {
     let scratch = tempfile::tempdir().unwrap();
     let snap = scratch.path().join("member/snap");

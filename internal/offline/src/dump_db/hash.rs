@@ -135,6 +135,21 @@ struct Newest {
     at: RowKey,
     /// Among those the compaction went over.
     compacted: Option<RowKey>,
+    /// Whether the key was live before the hashed revision.
+    was_live: bool,
+    /// Whether it was, and that revision deleted it.
+    was_deleted: bool,
+}
+
+/// Whether a gap precedes a put of the compaction's own revision. The put may then have recreated a key, and etcd's
+/// compaction loses such rows.
+fn etcd_may_lack_rows(newest: &HashMap<Bytes, Newest>, compacted: i64) -> bool {
+    let survivors = newest.values().filter_map(|newest| newest.compacted);
+    let mut rows: Vec<_> = survivors
+        .filter(|row| row.revision.main == compacted)
+        .collect();
+    rows.sort_unstable();
+    (rows.iter().zip(0..)).any(|(row, earlier)| !row.tombstone && row.revision.sub > earlier)
 }
 
 fn hash_at(tree: &dyn Snapshot, path: &Path, at: i64, compacted: i64) -> Result<u32> {
@@ -143,7 +158,11 @@ fn hash_at(tree: &dyn Snapshot, path: &Path, at: i64, compacted: i64) -> Result<
         _ => newest_rows(tree, path, at, compacted)?,
     };
     // With nothing to keep, etcd leaves nothing out but what the compaction deletes.
-    let keeps_something = newest.values().any(|newest| !newest.at.tombstone);
+    // It overlooks a key that revision `at` deleted and recreated.
+    let overlooks = at > compacted && !etcd_may_lack_rows(&newest, compacted);
+    let keeps_something = newest
+        .values()
+        .any(|newest| !(newest.at.tombstone || overlooks && newest.was_deleted));
     let mut hash = crc32c::crc32c(schema::KEY.as_bytes());
     each_row(tree, path, at, &mut |key, value, row| {
         if row.revision.main <= compacted {
@@ -180,11 +199,21 @@ fn newest_rows(
             None => {
                 // A copy: the key must not keep the page it was read from.
                 let key = Bytes::copy_from_slice(&key);
-                let compacted = gone_over;
-                newest.insert(key, Newest { at: row, compacted });
+                let first = Newest {
+                    at: row,
+                    compacted: gone_over,
+                    was_live: row.revision.main < at && !row.tombstone,
+                    was_deleted: false,
+                };
+                newest.insert(key, first);
             }
             Some(found) => {
                 found.at = row;
+                if row.revision.main < at {
+                    found.was_live = !row.tombstone;
+                } else {
+                    found.was_deleted |= found.was_live && row.tombstone;
+                }
                 found.compacted = gone_over.or(found.compacted);
             }
         }

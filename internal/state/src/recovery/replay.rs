@@ -161,7 +161,9 @@ fn compare_hashes(
             && live.compact_revision.max(0) == store.compact_revision().max(0)
     };
     for live in checkpoints.extract_if(.., is_due) {
-        let hash = store.hash_kv(live.revision).map_err(StartError::from)?.hash;
+        let hash = store.read().stable_hash_kv_while(live.revision, &|| true);
+        let hash = hash.map_err(StartError::from)?;
+        let hash = hash.expect("the scan is never interrupted").hash;
         if hash != live.hash {
             return Err(diverged(
                 recovered,
@@ -213,4 +215,28 @@ pub(crate) fn open(
     let max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
     let verdicts = move |_, _, cluster: &Cluster| learner_count(cluster) < max_learners;
     applier_without_log(store, database, v2, durable_index, Box::new(verdicts))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use varve_backend::MemoryEngine;
+
+    use super::*;
+
+    #[test]
+    fn a_checkpoint_of_0_4_matches_at_a_revision_that_recreates_every_key() {
+        let store = Store::open_engine(Arc::new(MemoryEngine::new())).unwrap();
+        store.write().put("a".into(), "v".into(), 0).unwrap();
+        store.write().compact(2).unwrap();
+        let mut txn = store.write();
+        txn.delete_range(&"a".into(), &"z".into()).unwrap();
+        txn.put("a".into(), "v".into(), 0).unwrap();
+        txn.end();
+        let mut recovered = Recovered::default();
+        let mut checkpoints = vec![Checkpoint::new(3, 2, 299_175_983)];
+        compare_hashes(&store, &mut checkpoints, &mut recovered).unwrap();
+        assert_eq!(recovered.matched_revisions, [3]);
+    }
 }
