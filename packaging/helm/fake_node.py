@@ -30,7 +30,7 @@ def create_bridge() -> None:
 
 
 class Pod:
-    def __init__(self, node: "Node", manifest: Any) -> None:
+    def __init__(self, node: Node, manifest: Any) -> None:
         self.node, self.metadata, self.spec = node, manifest["metadata"], manifest["spec"]
         [self.container] = self.spec["containers"]
         self.security = self.spec["securityContext"]

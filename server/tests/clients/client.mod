@@ -1,5 +1,5 @@
 module client
 
-go 1.24
+go 1.27
 
-require google.golang.org/grpc v1.76.0
+require google.golang.org/grpc v1.86.0

@@ -15,8 +15,8 @@ try() { # name of what is made, command...
         exit 1
     fi
 }
-python() { timeout 180 python3 -m pip install --target "$dir/python" grpcio==1.76.0; }
-node() { mkdir -p "$dir/node" && timeout 180 npm install --prefix "$dir/node" --no-fund --no-audit @grpc/grpc-js@1.14.0; }
+python() { timeout 180 python3 -m pip install --target "$dir/python" grpcio==1.86.1; }
+node() { mkdir -p "$dir/node" && timeout 180 npm install --prefix "$dir/node" --no-fund --no-audit @grpc/grpc-js@1.14.7; }
 java() { timeout 180 mvn -B -q -f "$here/pom.xml" dependency:copy-dependencies -DoutputDirectory="$dir/java"; }
 go_client() {
     mkdir -p "$dir/source" && cp "$here/client.go" "$dir/source/" && cp "$here/client.mod" "$dir/source/go.mod"
