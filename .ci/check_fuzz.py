@@ -17,16 +17,21 @@ FUZZ = Path(__file__).resolve().parent.parent / "dev/fuzz"
 OWN_DEPENDENCIES = ("cap", "libfuzzer-sys")
 
 
-def checked_crates(cargo: str, subcommand: str, *arguments: str) -> dict[str, Path]:
-    """Runs Cargo, and returns the metadata file of each library that it has checked."""
+def artifacts(cargo: str, subcommand: str, *arguments: str) -> list[Any]:
+    """Runs Cargo, and returns its message about each crate that it has checked or built."""
     command = [cargo, subcommand, "--quiet", "--message-format=json-render-diagnostics", *arguments]
     # Nothing is linked, so libFuzzer's C++ need not be compiled.
     output = subprocess.check_output(command, env={**os.environ, "CUSTOM_LIBFUZZER_PATH": os.devnull}, text=True)
     messages: list[Any] = [json.loads(line) for line in output.splitlines()]
+    return [it for it in messages if it["reason"] == "compiler-artifact"]
+
+
+def checked_crates(messages: list[Any]) -> dict[str, Path]:
+    """Returns the metadata file of each library that was only checked."""
     return {
         it["target"]["name"]: Path(it["filenames"][0])
         for it in messages
-        if it["reason"] == "compiler-artifact" and it["target"]["kind"] == ["lib"] and not it["profile"]["test"]
+        if it["target"]["kind"] == ["lib"] and not it["profile"]["test"]
         # A build dependency is compiled in full, and lists its rlib first.
         and it["filenames"][0].endswith(".rmeta")
     }
@@ -35,12 +40,14 @@ def checked_crates(cargo: str, subcommand: str, *arguments: str) -> dict[str, Pa
 def main() -> None:
     manifest = tomllib.loads((FUZZ / "Cargo.toml").read_text())
     with tempfile.TemporaryDirectory() as scratch:
-        crates = checked_crates(*sys.argv[1:]) | checked_crates(
+        messages = artifacts(*sys.argv[1:]) + artifacts(
             "cargo", "check", "--locked", f"--manifest-path={FUZZ}/Cargo.toml", f"--target-dir={scratch}",
             *(f"--package={name}" for name in OWN_DEPENDENCIES),
         )
+        crates = checked_crates(messages)
+        libraries = [Path(name) for it in messages for name in it["filenames"] if name.endswith((".rmeta", ".so"))]
         rustc = ["rustc", f"--edition={manifest['package']['edition']}", "--emit=metadata", f"--out-dir={scratch}"]
-        rustc += [f"-Ldependency={path}" for path in {file.parent for file in crates.values()}]
+        rustc += [f"-Ldependency={path}" for path in {file.parent for file in libraries}]
         rustc += [f"--extern={name}={crates[name]}" for name in (it.replace("-", "_") for it in manifest["dependencies"])]
         library = manifest["lib"]["name"]
         subprocess.check_call([*rustc, "--crate-type=lib", f"--crate-name={library}", FUZZ / manifest["lib"]["path"]])

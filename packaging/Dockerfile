@@ -3,7 +3,7 @@
 #   docker build -f packaging/Dockerfile -t varve:0.5.0 .                       non-root
 #   docker build -f packaging/Dockerfile --target etcd -t varve:0.5.0-etcd .    drop-in replacement for etcd's image
 
-FROM rust:1.95-bookworm AS build
+FROM rust:1.100-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends python3
 WORKDIR /varve
 COPY . .

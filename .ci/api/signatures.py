@@ -28,6 +28,9 @@ class Renderer:
     def type(self, value: Json) -> str:
         tag, inner = tagged(value)
         match tag:
+            # `Infallible` is an alias of `!`, which rustdoc expands.
+            case "primitive" if inner == "never":
+                return "Infallible"
             case "primitive" | "generic" | "lifetime" | "outlives" | "param":
                 return str(inner)
             case "type":

@@ -13,7 +13,7 @@ Api = dict[str, set[str]]
 # An item's kind and the path where it is defined. Unlike rustdoc's IDs, this is the same in every crate.
 Key = tuple[str, ...]
 
-FORMAT_VERSION = 57
+FORMAT_VERSION = 61
 REQUIRES = "requires "
 REEXPORT = "use "
 UNSTABLE_TRAITS = {"Freeze", "StructuralPartialEq", "TrivialClone", "UnsafeUnpin"}

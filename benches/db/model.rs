@@ -144,7 +144,7 @@ impl Model {
     /// Records a write, and returns the key's new version.
     pub(crate) fn write(&self, id: u64) -> u16 {
         let advance = |slot: &AtomicU16| {
-            let (Ok(old) | Err(old)) = slot.fetch_update(Relaxed, Relaxed, |v| Some(successor(v)));
+            let (Ok(old) | Err(old)) = slot.try_update(Relaxed, Relaxed, |v| Some(successor(v)));
             successor(old)
         };
         self.slot(id).map_or(1, advance)

@@ -3,6 +3,7 @@
 //! Cargo has no dependencies for benchmarks alone: `cargo test` would build dev-dependencies, and `cargo build` would
 //! build default features. So the peers are optional, and a build without them replaces itself by one that has them.
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
@@ -22,9 +23,12 @@ pub(crate) fn rebuild_if_missing(wanted: &[&Contender], arguments: &[String]) ->
         "varve-benches/light-peers"
     };
     println!("Building with {feature}. VARVE_BENCH_ENGINES=btree,lsm would skip this.");
-    // This program is TARGET/PROFILE/deps/NAME.
+    // This program is TARGET/PROFILE/build/PACKAGE/HASH/out/NAME.
     let program = std::env::current_exe()?;
-    let output_dir = program.ancestors().nth(2);
+    let build_dir = program.ancestors().nth(4);
+    let output_dir = build_dir
+        .filter(|dir| dir.ends_with("build"))
+        .and_then(Path::parent);
     let dirs = output_dir.and_then(|dir| Some((dir.parent()?, dir.file_name()?.to_str()?)));
     let (target, profile) = match dirs.context("failed to find Cargo's target directory")? {
         (target, "release") => (target, "bench"),

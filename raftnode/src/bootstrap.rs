@@ -394,10 +394,7 @@ pub fn open_filtered(
             metadata,
         })
         .or(from_file);
-    let metadata = snapshot
-        .as_ref()
-        .map(|s| s.metadata.clone())
-        .unwrap_or_default();
+    let metadata = snapshot.as_ref().map_or_default(|s| s.metadata.clone());
     let start = walpb::Snapshot {
         index: metadata.index,
         term: metadata.term,

@@ -383,7 +383,7 @@ impl Config {
         let token = Some(&*self.initial_cluster_token);
         advice::Subject {
             recover: self.origin.invocation.recover_command(&self.name),
-            engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
+            engine: self.engine.map_or_default(|it| it.to_string()),
             config_file: self.origin.file.as_deref().map(advice::absolute),
             overrides: self.origin.overrides.clone(),
             ..advice::subject(&dir, token)

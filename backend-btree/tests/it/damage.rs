@@ -109,7 +109,7 @@ fn words_overwritten_with_extremes_never_panic() {
             let mut bad = good.clone();
             bad[at..at + 8].copy_from_slice(&word.to_le_bytes());
             // Reaching the end of this call is the property.
-            exercise(&bad).map_or_else(|e| assert!(!e.to_string().is_empty()), |()| ());
+            exercise(&bad).unwrap_or_else(|e| assert!(!e.to_string().is_empty()));
         }
     }
 }

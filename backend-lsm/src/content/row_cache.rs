@@ -79,7 +79,7 @@ impl RowBudget {
     pub(crate) fn pin(self: &Arc<Self>, bytes: usize) -> Option<Pin> {
         let most = self.limit.load(Relaxed) / 2;
         let add = |pinned: usize| pinned.checked_add(bytes).filter(|sum| *sum <= most);
-        self.pinned.fetch_update(Relaxed, Relaxed, add).ok()?;
+        self.pinned.try_update(Relaxed, Relaxed, add).ok()?;
         self.evict();
         let budget = Arc::clone(self);
         Some(Pin { budget, bytes })

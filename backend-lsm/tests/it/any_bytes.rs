@@ -142,7 +142,7 @@ pub(crate) fn seal(file: u64, bytes: &mut [u8]) {
 /// Files as the input has them. It is a row of {file and what to do, place u16, byte}.
 fn changed(mut files: Vec<(String, Vec<u8>)>, input: &[u8]) -> Vec<(String, Vec<u8>)> {
     let count = files.len();
-    for edit in input.chunks_exact(4) {
+    for edit in input.as_chunks::<4>().0 {
         let (what, at) = (edit[0], usize::from(u16::from_le_bytes([edit[1], edit[2]])));
         let (name, bytes) = &mut files[usize::from(what & 15) % count];
         let at = at % bytes.len().max(1);

@@ -9,14 +9,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
-use redb::{CompactionError, Database, ReadTransaction, ReadableDatabase, TableDefinition};
-use redb::{TableError, TableHandle, WriteTransaction};
+use redb::{CompactionError, CompactionMode, Database, ReadTransaction, ReadableDatabase};
+use redb::{ReadableTable, TableDefinition, TableError, TableHandle, WriteTransaction};
 use varve_backend::{
     Batch, Bucket, Direction, Engine, Error, ErrorKind, Export, ImageExport, KeyRange, Op,
     Reclaimed, Result, Scan, Sizes, Snapshot,
 };
 
-type Pairs = redb::Range<'static, &'static [u8], &'static [u8]>;
+type Pairs = redb::OwnedRange<&'static [u8], &'static [u8]>;
 type Table = redb::ReadOnlyTable<&'static [u8], &'static [u8]>;
 
 fn definition(bucket: &str) -> TableDefinition<'_, &'static [u8], &'static [u8]> {
@@ -132,7 +132,7 @@ impl Engine for RedbEngine {
     fn reclaim(&self) -> Result<Reclaimed> {
         let _no_commit = self.failure.lock();
         let bytes_before = self.measure()?;
-        match self.db.write().compact() {
+        match self.db.write().compact(CompactionMode::Balanced) {
             Ok(_) | Err(CompactionError::TransactionInProgress) => {}
             Err(error) => return Err(failed(error)),
         }
@@ -191,7 +191,7 @@ impl Snapshot for RedbSnapshot {
         let name = std::str::from_utf8(name).ok().filter(|_| !range.is_empty());
         let table = name.map_or(Ok(None), |name| self.table(name))?;
         let bounds = (Bound::Included(&range.start[..]), range.end_bound());
-        let pairs = table.map(|table| table.range::<&[u8]>(bounds));
+        let pairs = table.map(|table| table.range_owned(bounds));
         let pairs = pairs.transpose().map_err(failed)?;
         Ok(Box::new(RedbScan { pairs, direction }))
     }

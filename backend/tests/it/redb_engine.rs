@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use redb::backends::FileBackend;
-use redb::{Database, StorageBackend};
+use redb::{BackendError, Database, StorageBackend};
 use varve_backend::conformance::{TestBed, run_all};
 use varve_backend::{Batch, Bucket, Engine};
 
@@ -26,25 +26,25 @@ struct Breakable {
 }
 
 impl StorageBackend for Breakable {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         if self.broken.swap(false, Ordering::Relaxed) {
-            return Err(io::Error::other("broken on purpose"));
+            return Err(io::Error::other("broken on purpose").into());
         }
         self.file.write(offset, data)
     }
@@ -61,7 +61,7 @@ impl TestBed for Bed {
         self.open = None;
         let mut options = File::options();
         options.read(true).write(true).create(true).truncate(false);
-        let file = FileBackend::new(options.open(&self.path).unwrap()).unwrap();
+        let file = FileBackend::new(options.open(&self.path).unwrap());
         let broken = Arc::clone(&self.broken);
         let db = Database::builder()
             .create_with_backend(Breakable { file, broken })

@@ -111,6 +111,7 @@ impl Disk {
         mounted.map(|_| disk)
     }
 
+    #[expect(clippy::host_endian_bytes, reason = "volume.c reads it as a C struct")]
     pub(crate) fn set_model(&self, model: Model) -> Result<()> {
         let bytes: Vec<u8> = model
             .as_flattened()

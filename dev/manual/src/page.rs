@@ -127,7 +127,7 @@ fn entry(arg: &Arg) -> (String, String) {
         _ => arg.to_string(),
     };
     let help = arg.get_long_help().or_else(|| arg.get_help());
-    let mut meaning = help.map(ToString::to_string).unwrap_or_default();
+    let mut meaning = help.map_or_default(ToString::to_string);
     let values = arg.get_possible_values();
     let values: Vec<_> = (values.iter().filter(|value| !value.is_hide_set()))
         .map(|value| match value.get_help() {

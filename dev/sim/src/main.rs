@@ -94,7 +94,7 @@ struct ClusterArgs {
 #[cfg(feature = "seeded-bugs")]
 impl RaftArgs {
     fn bugs(&self) -> Bugs {
-        self.bug.map(Bugs::one).unwrap_or_default()
+        self.bug.map_or_default(Bugs::one)
     }
 }
 

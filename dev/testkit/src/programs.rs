@@ -22,10 +22,11 @@ pub fn example(name: &str) -> PathBuf {
     THIS_WORKSPACE.current("--example", name)
 }
 
-/// Test executables are in `<target>/<profile>/deps`.
+/// Test executables are in `<target>/<profile>/build/<package>/<hash>/out`.
 fn profile_dir() -> PathBuf {
     let test = std::env::current_exe().expect("failed to locate the test executable");
-    let dir = test.ancestors().nth(2);
+    let build = test.ancestors().nth(4).filter(|dir| dir.ends_with("build"));
+    let dir = build.and_then(Path::parent);
     dir.expect("the test executable is not in a target directory")
         .to_owned()
 }
@@ -89,6 +90,11 @@ mod tests {
     use std::time::{Duration, SystemTime};
 
     use super::*;
+
+    #[test]
+    fn the_profile_directory_is_the_one_that_cargo_creates() {
+        assert!(profile_dir().join("examples").is_dir());
+    }
 
     #[test]
     fn an_edit_is_built_although_the_binary_is_newer() {

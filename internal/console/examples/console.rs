@@ -47,6 +47,6 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         stop,
     });
     let listener = TcpListener::bind("127.0.0.1:8379").await?;
-    serve(console.ok_or("no random numbers")?, listener).await?;
-    Ok(())
+    let Err(error) = serve(console.ok_or("no random numbers")?, listener).await;
+    Err(error.into())
 }

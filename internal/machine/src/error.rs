@@ -98,7 +98,7 @@ pub enum StartError {
     #[error("{0}")]
     Damaged(String),
     /// Automatic recovery has examined the data directory and left it as it is.
-    #[error("{}{reason}", cause.as_ref().map(|cause| format!("{cause}; ")).unwrap_or_default())]
+    #[error("{}{reason}", cause.as_ref().map_or_default(|cause| format!("{cause}; ")))]
     #[non_exhaustive]
     Unrecovered {
         /// The failure that led to the examination.

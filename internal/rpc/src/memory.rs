@@ -186,7 +186,7 @@ impl Budget {
             let seen = seen.filter(|(_, (held, _))| *held > FREE_BYTES).collect();
             open.looked.replace(ProgressCheck { at: now, seen })
         };
-        let before = before.map(|look| look.seen).unwrap_or_default();
+        let before = before.map_or_default(|look| look.seen);
         for account in &accounts {
             let Some((held_then, released_then)) = before.get(&account.id) else {
                 continue;
@@ -312,7 +312,7 @@ impl Account {
             (after <= budget.limit_bytes / 4 && budget.has_room()).then_some(after)
         };
         let order = Ordering::Relaxed;
-        budget.backlog.fetch_update(order, order, add).ok()?;
+        budget.backlog.try_update(order, order, add).ok()?;
         Some(BacklogCharge(self.charge(bytes)))
     }
 

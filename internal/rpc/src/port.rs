@@ -260,7 +260,7 @@ impl Gate {
             tracing::debug!(%error, ?address, "failed to set socket options");
             return None;
         }
-        let mut peer = address.map(Peer::at).unwrap_or_default();
+        let mut peer = address.map_or_default(Peer::at);
         if let Accepted::Tcp(stream) = &stream
             && let Ok(local) = stream.local_addr()
         {

@@ -177,7 +177,7 @@ impl Fs for ReadOnlyFs {
                 let creates = options.create || options.create_new;
                 let inner = match opened {
                     Err(error) if creates && error.kind() == io::ErrorKind::NotFound => None,
-                    opened => Some(opened?).filter(|_| !options.truncate),
+                    opened => (!options.truncate).then_some(opened?),
                 };
                 let mut limits = dry_run.length_limits.lock();
                 let limit = limits

@@ -99,9 +99,8 @@ impl Tracer {
         if parent.is_some() {
             flags |= otlp::IS_REMOTE;
         }
-        let (parent_span_id, trace_state) = parent
-            .map(|parent| (Bytes::copy_from_slice(&parent.span_id), parent.state))
-            .unwrap_or_default();
+        let (parent_span_id, trace_state) =
+            parent.map_or_default(|parent| (Bytes::copy_from_slice(&parent.span_id), parent.state));
         let span = Span {
             trace_id: Bytes::copy_from_slice(&trace_id),
             span_id: self.shared.new_id(),

@@ -65,7 +65,7 @@ impl Recovered {
 impl Opening<'_> {
     /// A pager for a new file.
     pub(crate) fn pager(&self) -> Arc<Pager> {
-        let engine = Some(self.engine).filter(|_| !self.role.is_read_only());
+        let engine = (!self.role.is_read_only()).then_some(self.engine);
         Pager::new(engine, self.role.budget())
     }
 

@@ -232,7 +232,7 @@ impl Paused<'_> {
     /// Returns those whose wait that ended, to be called without locks.
     pub(crate) fn restored(&mut self, finished: i64, resume: Option<Job>, dead: DeadRows) -> Done {
         *self.running = None;
-        *self.compactor.inherited.lock() = resume.map(|_| dead).unwrap_or_default();
+        *self.compactor.inherited.lock() = resume.map_or_default(|_| dead);
         let mut queue = self.compactor.queue.lock();
         (queue.jobs, queue.deferred, queue.target) = (VecDeque::new(), None, finished);
         if let Some(job) = resume {

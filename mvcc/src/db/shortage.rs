@@ -88,7 +88,7 @@ impl Shortages {
         let count_down = |ticks: u32| ticks.checked_sub(1);
         let ticks = self
             .trim_ticks
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, count_down);
         if ticks.is_ok_and(|ticks| ticks < TRIM_TICKS) {
             self.reserve.settle(0, engine);
             self.reserve.trim();

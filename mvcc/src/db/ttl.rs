@@ -141,7 +141,7 @@ impl Overdue {
         let untagged = self.deadlines.untagged_queue[self.revoked..].iter();
         let untagged =
             untagged.map_while(|&(deadline, id)| (deadline <= self.now_ms).then_some(id..=id));
-        untagged.chain([lease_id(0)..=lease_id(self.now_ms)])
+        untagged.chain(std::iter::once(lease_id(0)..=lease_id(self.now_ms)))
     }
 
     pub(super) fn contains(&self, lease: i64) -> bool {

@@ -29,7 +29,7 @@ fn foo() -> KeyHistory {
 fn compacted(history: &KeyHistory, at: i64) -> (String, String) {
     let dying = history.dying_at(at);
     let left = history.without_oldest(dying);
-    let left = left.map(|left| shown(left.entries())).unwrap_or_default();
+    let left = left.map_or_default(|left| shown(left.entries()));
     (shown(history.entries().take(dying)), left)
 }
 
@@ -77,7 +77,7 @@ fn a_compaction_keeps_what_the_worked_table_says() {
         for step in 1..=at {
             stepped = stepped.and_then(|h| h.without_oldest(h.dying_at(step)));
         }
-        let left = stepped.map(|h| shown(h.entries())).unwrap_or_default();
+        let left = stepped.map_or_default(|h| shown(h.entries()));
         assert_eq!(left, expected, "stepped to {at}");
     }
 }

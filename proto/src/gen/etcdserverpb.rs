@@ -501,12 +501,7 @@ pub struct WatchCreateRequest {
     pub start_revision: i64,
     #[prost(bool, tag = "4")]
     pub progress_notify: bool,
-    #[prost(
-        enumeration = "watch_create_request::FilterType",
-        repeated,
-        packed = "false",
-        tag = "5"
-    )]
+    #[prost(enumeration = "watch_create_request::FilterType", repeated, tag = "5")]
     pub filters: ::prost::alloc::vec::Vec<i32>,
     #[prost(bool, tag = "6")]
     pub prev_kv: bool,

@@ -30,7 +30,10 @@ fn header_line(cluster: &Cluster, database_sha1: Option<String>) -> Vec<u8> {
 }
 
 fn checksum(state: &[u8]) -> String {
-    format!("{:x}", Sha1::digest(state))
+    Sha1::digest(state)
+        .0
+        .map(|byte| format!("{byte:02x}"))
+        .concat()
 }
 
 /// Encodes a snapshot for the local `.snap` file.

@@ -59,9 +59,7 @@ fn nothing_applied_is_lost_wherever_the_disk_stops() {
         let disk = SimFs::new();
         disk.fail_at(at, Fault::Crash);
         // A member that cannot even start has acknowledged nothing.
-        let seen = start(&disk.shared(), 20)
-            .map(|r| work(&r))
-            .unwrap_or_default();
+        let seen = start(&disk.shared(), 20).map_or_default(|r| work(&r));
         for rule in rules {
             let image = disk.crash_image(rule, round as u64);
             let after = match start(&image.shared(), 20) {

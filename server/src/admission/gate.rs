@@ -319,20 +319,20 @@ impl Lane {
     fn try_add(&self, weight: u64, capacity: u64) -> Option<Share> {
         let weight = weight.min(MAX_WEIGHT);
         let add = |lane: u64| ((lane & WEIGHT_MASK) < capacity).then(|| lane.wrapping_add(weight));
-        let before = self.0.fetch_update(SeqCst, SeqCst, add).ok()?;
+        let before = self.0.try_update(SeqCst, SeqCst, add).ok()?;
         Some(Share { weight, before })
     }
 
     /// Removes a share, unless the lane was reset after it was added.
     fn remove(&self, share: Share) {
-        _ = self.0.fetch_update(SeqCst, SeqCst, |lane| {
+        _ = self.0.try_update(SeqCst, SeqCst, |lane| {
             ((lane ^ share.before) <= WEIGHT_MASK).then(|| lane.wrapping_sub(share.weight))
         });
     }
 
     fn reset(&self) {
         let next = |lane: u64| Some((lane | WEIGHT_MASK).wrapping_add(1));
-        _ = self.0.fetch_update(SeqCst, SeqCst, next);
+        _ = self.0.try_update(SeqCst, SeqCst, next);
     }
 }
 

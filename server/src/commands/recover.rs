@@ -171,8 +171,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
             follow(&request.fs, &request.dir, &target, moved_to)?;
             let warning = report
                 .comparison(&target)
-                .map(|line| line + "\n")
-                .unwrap_or_default();
+                .map_or_default(|line| line + "\n");
             print(&report.start_only(&format!(
                 "{warning}This member is empty, and will now join {peer} and no other cluster."
             )));

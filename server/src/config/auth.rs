@@ -56,7 +56,7 @@ fn parse(spec: &str, warnings: &mut Vec<Warning>) -> Result<TokenKind, String> {
             return Err(format!("duplicate option {key}"));
         }
         seen.push(key);
-        let path = || Some(PathBuf::from(value)).filter(|_| !value.is_empty());
+        let path = || (!value.is_empty()).then_some(PathBuf::from(value));
         match key {
             "sign-method" => value.clone_into(&mut jwt.sign_method),
             "pub-key" => jwt.public_key = path(),

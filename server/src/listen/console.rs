@@ -211,7 +211,7 @@ impl ConsoleHttp {
 /// The configuration of a client whose requests this member attributes to `address`.
 fn client_config(dial: &Dial, address: Option<SocketAddr>) -> varve_client::Config {
     let dial = Arc::clone(dial);
-    let peer = address.map(Peer::at).unwrap_or_default();
+    let peer = address.map_or_default(Peer::at);
     varve_client::Config {
         in_process: Some(InProcess::new(move || dial(peer.clone()))),
         request_timeout: Some(REQUEST_TIMEOUT),

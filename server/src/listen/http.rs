@@ -157,7 +157,7 @@ impl<P: Probe> HttpListener<P> {
     /// Adds the diagnosis reports, if this listener serves clients.
     #[must_use]
     pub(crate) fn with_reports(mut self, reports: Arc<dyn HttpHandler>) -> Self {
-        self.reports = Some(reports).filter(|_| self.listener != Listener::Metrics);
+        self.reports = (self.listener != Listener::Metrics).then_some(reports);
         self
     }
 

@@ -61,7 +61,7 @@ impl Core {
             return Parser::Varve;
         }
         let versions = fetch_versions(self.peer_client(), member, PROBE_TIMEOUT).await;
-        let version = versions.map(|versions| versions.server).unwrap_or_default();
+        let version = versions.map_or_default(|versions| versions.server);
         let numbers = version
             .split('.')
             .map_while(|part| part.parse::<u32>().ok());

@@ -190,7 +190,7 @@ impl Core {
         };
         // If the cluster or the disk has failed, the write itself reports it.
         drop(tokio::time::timeout(COMMIT_TIMEOUT, commit).await);
-        let _always_ok = uncommitted.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| {
+        let _always_ok = uncommitted.try_update(Ordering::Relaxed, Ordering::Relaxed, |bytes| {
             Some(bytes.saturating_sub(counted))
         });
     }

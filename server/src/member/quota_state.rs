@@ -33,7 +33,7 @@ impl Quota {
             Some(bytes.saturating_add(cost)).filter(|sum| *sum <= free_bytes / UNCOMMITTED_SHARE)
         };
         self.uncommitted_bytes
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, add)
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, add)
             .is_ok()
     }
 }

@@ -160,8 +160,7 @@ impl Work {
         (entry.user, entry.address) = self
             .client
             .as_ref()
-            .map(|client| client.labels())
-            .unwrap_or_default();
+            .map_or_default(|client| client.labels());
         entry.time_ms = unix_ms();
         entry.request_bytes = self.request_bytes as u64;
         entry.response_bytes = self.response_bytes as u64;

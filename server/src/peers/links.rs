@@ -124,11 +124,7 @@ impl MemberLinks {
 
     /// How long this process has known the member.
     pub(crate) fn listed_for(&self, id: u64) -> Duration {
-        self.listed
-            .lock()
-            .get(&id)
-            .map(Instant::elapsed)
-            .unwrap_or_default()
+        self.listed.lock().get(&id).map_or_default(Instant::elapsed)
     }
 
     /// What was counted.

@@ -35,8 +35,7 @@ impl Timelines {
         let url = config
             .archive
             .as_ref()
-            .map(|archive| archive.url.clone())
-            .unwrap_or_default();
+            .map_or_default(|archive| archive.url.clone());
         let (identity, member) = identify(config);
         let (archive, ownership) = inspect(config, &url, &member).map_err(|error| {
             refuse(&error, "Restart the member once the archive is readable; for a new archive, create its directory first.")

@@ -62,7 +62,7 @@ fn text(bytes: &Bytes) -> String {
 fn attributes(pairs: &[Bytes]) -> BTreeMap<String, String> {
     let pair = |pair: &Bytes| {
         let (key, value) = (within(pair, &[1]), within(pair, &[2]));
-        let value = value.first().map(message).unwrap_or_default();
+        let value = value.first().map_or_default(message);
         let numbers = || value.get(&2).or(value.get(&3));
         let value = match (value.get(&1), numbers()) {
             (Some(words), _) => text(&words[0]),

@@ -120,10 +120,7 @@ impl NameConstraints {
         };
         for ip in &names.ips {
             let ok = allows(&permitted.ips, &excluded.ips, |range| in_range(ip, range));
-            require(
-                ok,
-                &address(ip).map(|ip| ip.to_string()).unwrap_or_default(),
-            )?;
+            require(ok, &address(ip).map_or_default(|ip| ip.to_string()))?;
         }
         for name in names.all_dns() {
             let ok = is_domain(name)

@@ -308,7 +308,7 @@ impl World {
             }
         }
         if let Some((history, writes)) = deleted {
-            let first = writes.first().copied().map(record::key).unwrap_or_default();
+            let first = writes.first().copied().map_or_default(record::key);
             let text = format!(
                 "the last copy of {} acknowledged writes was deleted, such as {first}",
                 writes.len()

@@ -71,7 +71,7 @@ impl Trees {
     /// A member has the state that belongs to an index of the log.
     pub(super) fn compare(&mut self, id: u64, index: u64, store: &Store) -> Checked {
         let keys = store.entry(KEYS);
-        let json = keys.map(Entry::to_json).unwrap_or_default();
+        let json = keys.map_or_default(Entry::to_json);
         let digest = crc32c::crc32c(&json);
         let Some(known) = self.after.get(&index) else {
             self.after.insert(index, digest);

@@ -41,13 +41,11 @@ pub(super) fn first_example(page: &str, text: &str) -> Result<Example> {
     let dependencies = blocks
         .iter()
         .find(|block| block.info == "toml")
-        .map(|block| block.text.clone())
-        .unwrap_or_default();
+        .map_or_default(|block| block.text.clone());
     let program = blocks
         .into_iter()
         .find(|block| is_rust(block.info))
-        .map(|block| block.text)
-        .unwrap_or_default();
+        .map_or_default(|block| block.text);
     ensure!(!program.is_empty(), "the page has no example");
     ensure!(
         dependencies.starts_with("[dependencies]\n"),

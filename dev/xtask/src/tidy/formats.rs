@@ -34,5 +34,8 @@ pub(super) fn check(
 
 /// SHA-256 in hex.
 pub(super) fn hash(content: &[u8]) -> String {
-    format!("{:x}", Sha256::digest(content))
+    Sha256::digest(content)
+        .0
+        .map(|byte| format!("{byte:02x}"))
+        .concat()
 }

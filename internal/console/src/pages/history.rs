@@ -89,8 +89,7 @@ impl Timeline {
             is_deletion: true,
             lines: states
                 .first()
-                .map(|kv| diff::diff(&kv.value, b""))
-                .unwrap_or_default(),
+                .map_or_default(|kv| diff::diff(&kv.value, b"")),
             ..Entry::default()
         });
         let versions = states.iter().take(shown).enumerate();
@@ -166,9 +165,7 @@ fn version(kv: &KeyValue, older: Option<&KeyValue>) -> Entry {
         number: kv.mod_revision,
         summary: format!("{created}{}", size(kv.value.len() as u64)),
         is_creation,
-        lines: older
-            .map(|older| diff::diff(&older.value, &kv.value))
-            .unwrap_or_default(),
+        lines: older.map_or_default(|older| diff::diff(&older.value, &kv.value)),
         ..Entry::default()
     }
 }

@@ -79,9 +79,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         crumbs: crumbs("keys", parent(&pair.key), Separator(b'/')),
         name: key(&pair.key),
         link: parameter(&pair.key),
-        at: revision
-            .map(|revision| format!("&revision={revision}"))
-            .unwrap_or_default(),
+        at: revision.map_or_default(|revision| format!("&revision={revision}")),
         revision: revision.map(number),
         facts: facts(&pair),
         forms,

@@ -112,7 +112,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         frame: site.frame(visit, Place::Overview, "Overview"),
         headline: headline(issues.len(), seen.len()),
         is_well: issues.is_empty(),
-        here: here.map(Seen::name).unwrap_or_default(),
+        here: here.map_or_default(Seen::name),
         members: rows
             .map(|(seen, examined)| row(seen, examined, newest))
             .collect(),

@@ -199,7 +199,7 @@ impl Outcome {
 }
 
 fn row(step: &Step, with_diff: bool) -> Row {
-    let value = |kv: Option<&KeyValue>| kv.map(|kv| kv.value.clone()).unwrap_or_default();
+    let value = |kv: Option<&KeyValue>| kv.map_or_default(|kv| kv.value.clone());
     Row {
         name: key(&step.key),
         link: parameter(&step.key),

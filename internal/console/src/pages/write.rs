@@ -115,10 +115,7 @@ pub(crate) async fn review(site: &Site, visit: &Visit) -> Shown {
     let value = visit.form.text("value").replace("\r\n", "\n");
     let seen = visit.form.number("seen").unwrap_or(0);
     let before = current(visit, &name).await?;
-    let old = before
-        .as_ref()
-        .map(|pair| pair.value.clone())
-        .unwrap_or_default();
+    let old = before.as_ref().map_or_default(|pair| pair.value.clone());
     let is_same = before.is_some() && old == value;
     let confirm = Confirm {
         frame: site.frame(visit, Place::Keys, "Confirm change"),

@@ -33,6 +33,5 @@ fn last_field(message: &Bytes, matches: impl Fn(u32) -> bool) -> Bytes {
     // A copy, because a name outlives the buffer of its entry.
     ranges
         .last()
-        .map(|range| Bytes::copy_from_slice(&message[range]))
-        .unwrap_or_default()
+        .map_or_default(|range| Bytes::copy_from_slice(&message[range]))
 }

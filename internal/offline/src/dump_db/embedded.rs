@@ -40,7 +40,7 @@ pub(super) fn quoted_key(label: &str, key: &[u8]) -> String {
 
 /// The stored form of `key`, in the keyspace of a `--keyspace` flag.
 pub(super) fn stored_key(keyspace: Option<&str>, key: &[u8]) -> Vec<u8> {
-    [&keyspace.map(Db::stored_prefix).unwrap_or_default(), key].concat()
+    [&keyspace.map_or_default(Db::stored_prefix), key].concat()
 }
 
 /// Applies the log in memory, with the database's own recovery code.

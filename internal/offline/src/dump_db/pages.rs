@@ -189,7 +189,7 @@ fn tree_line(page: &TreePage) -> String {
         (Some(id), overflow) => format!("pages {id} to {}", id + overflow),
     };
     let first = page.first_key.as_deref().map(readable);
-    let first = first.map(|key| format!(", from {key}")).unwrap_or_default();
+    let first = first.map_or_default(|key| format!(", from {key}"));
     let (kind, count, used) = (kind_name(page.kind), page.count, page.used_bytes);
     format!("{indent}{place}: {kind}, {count} items, {used} bytes{first}")
 }

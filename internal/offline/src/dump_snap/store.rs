@@ -79,7 +79,7 @@ impl Store {
                 json!({
                     "path": entry.path().to_string_lossy(),
                     "dir": entry.is_dir(),
-                    "value": entry.value().map(Text::to_string_lossy).unwrap_or_default(),
+                    "value": entry.value().map_or_default(Text::to_string_lossy),
                     "modified_index": entry.modified_index(),
                     "expires": entry.expires().map(|time| time.to_string()),
                 })

@@ -115,7 +115,7 @@ impl Content {
                     other => format!("Type:{} ", type_name(other)),
                 };
                 let data = entry.data.as_deref().map(octal_quoted);
-                let data = data.map(|data| format!("Data:{data} ")).unwrap_or_default();
+                let data = data.map_or_default(|data| format!("Data:{data} "));
                 let numbers = fields(&[("Term", entry.term), ("Index", entry.index)]);
                 format!("Entry: {numbers}{kind}{data}")
             }
@@ -125,11 +125,7 @@ impl Content {
             }
             Self::Snapshot(snapshot) => {
                 let numbers = fields(&[("index", snapshot.index), ("term", snapshot.term)]);
-                let members = snapshot
-                    .conf_state
-                    .as_ref()
-                    .map(members)
-                    .unwrap_or_default();
+                let members = snapshot.conf_state.as_ref().map_or_default(members);
                 format!("Snapshot: {numbers}{members}")
             }
         }

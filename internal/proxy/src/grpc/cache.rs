@@ -34,8 +34,7 @@ impl CacheKey {
         };
         Self {
             token: token
-                .map(|token| Bytes::copy_from_slice(token.as_bytes()))
-                .unwrap_or_default()
+                .map_or_default(|token| Bytes::copy_from_slice(token.as_bytes()))
                 .into(),
             request: request.encode_to_vec().into(),
         }

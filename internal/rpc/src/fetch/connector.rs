@@ -144,8 +144,7 @@ async fn tunnel(
 ) -> io::Result<()> {
     let authorization = authorization
         .and_then(|value| value.to_str().ok())
-        .map(|value| format!("Proxy-Authorization: {value}\r\n"))
-        .unwrap_or_default();
+        .map_or_default(|value| format!("Proxy-Authorization: {value}\r\n"));
     let request =
         format!("CONNECT {host}:{port} HTTP/1.1\r\nHost: {host}:{port}\r\n{authorization}\r\n");
     stream.write_all(request.as_bytes()).await?;

@@ -1,5 +1,5 @@
 use bytes::Bytes;
-use varve_backend::{Batch, Engine as _};
+use varve_backend::Batch;
 use varve_mvcc::schema;
 use varve_vfs::RealFs;
 

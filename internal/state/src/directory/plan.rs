@@ -171,7 +171,7 @@ impl Plan {
     pub fn default_policy(&self) -> Result<Policy, StartError> {
         let version = self.release.version(&self.boot)?;
         Ok(Policy {
-            compat: version.map(release_for).unwrap_or_default(),
+            compat: version.map_or_default(release_for),
             is_forced: false,
             gives_up_v2_keys: false,
         })

@@ -505,11 +505,7 @@ impl Source {
 
     /// An upper bound, unless the database is corrupt.
     pub(super) fn highest_revision(&self) -> i64 {
-        let base = self
-            .database
-            .as_ref()
-            .map(|it| it.position)
-            .unwrap_or_default();
+        let base = self.database.as_ref().map_or_default(|it| it.position);
         let last = self.wal.as_ref().map_or(0, |wal| wal.last.index);
         let archived = self.histories.as_ref().map_or(0, |it| it.revision);
         archived.max(

@@ -40,7 +40,7 @@ pub struct Examination {
 
 impl Examination {
     pub fn member_id(&self) -> Option<u64> {
-        Some(self.scan.metadata.as_ref()?.node_id).filter(|_| self.local.log != Log::Missing)
+        (self.local.log != Log::Missing).then_some(self.scan.metadata.as_ref()?.node_id)
     }
 
     pub fn cluster_id(&self) -> Option<u64> {

@@ -4,7 +4,7 @@ use super::*;
 /// An empty `message` means that the start is allowed.
 fn check(evidence: Evidence<'_>, message: &str) -> Option<advice::Advice> {
     let (case, error) = (format!("{evidence:?}"), decide(evidence).err());
-    let text = error.as_ref().map(ToString::to_string).unwrap_or_default();
+    let text = error.as_ref().map_or_default(ToString::to_string);
     assert_eq!(text.is_empty(), message.is_empty(), "{case}: {text}");
     assert!(text.contains(message), "{case}: {text}");
     error?.next_step()

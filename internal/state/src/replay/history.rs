@@ -171,7 +171,7 @@ pub(super) fn explain(
             let is_proven = has_one_move && top == Some(before);
             if is_proven {
                 found = moves.keep.or(moves.raise).map(|outcome| Outcome {
-                    revision: Some(low).filter(|_| request_in(&entry).is_none()),
+                    revision: request_in(&entry).is_none().then_some(low),
                     ..outcome
                 });
             } else if has_one_move && write.is_some() {

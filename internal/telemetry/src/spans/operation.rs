@@ -102,8 +102,7 @@ fn txn(txn: &TxnRequest) -> Vec<KeyValue> {
 /// The first key that is not empty.
 fn first<'a>(mut keys: impl Iterator<Item = &'a Bytes>) -> String {
     keys.find(|key| !key.is_empty())
-        .map(|key| text(key))
-        .unwrap_or_default()
+        .map_or_default(|key| text(key))
 }
 
 fn kind(operation: &RequestOp) -> Option<&'static str> {

@@ -183,6 +183,10 @@ impl<V: Value> Node<V> {
             }
             Self::Inner(inner) => {
                 let (first, last) = inner.range(start, end);
+                #[allow(
+                    clippy::needless_range_loop,
+                    reason = "the index also identifies the first and last child"
+                )]
                 for i in first..=last {
                     let child = &inner.children[i];
                     let start = start.filter(|_| i == first);

@@ -43,6 +43,12 @@ fn an_exported_snapshot_needs_an_intact_database_file() {
     assert!(error.ends_with("db: checksum mismatch"), "{error}");
 }
 
+/// Members of other releases compare this text.
+#[test]
+fn the_checksum_is_sha1_in_lowercase_hex() {
+    assert_eq!(checksum(b"abc"), "a9993e364706816aba3e25717850c26c9cd0d89d");
+}
+
 #[test]
 fn a_snapshot_of_another_state_machine_is_rejected() {
     for data in [&b""[..], b"text", b"{}\n"] {

@@ -313,7 +313,7 @@ impl Start {
             TlsFiles {
                 cert: path(&self.cert),
                 key: path(&self.key),
-                trusted_ca: Some(path(&self.cacert)).filter(|_| !self.cacert.is_empty()),
+                trusted_ca: (!self.cacert.is_empty()).then_some(path(&self.cacert)),
                 skip_server_verification: self.insecure_skip_tls_verify,
                 ..TlsFiles::default()
             }

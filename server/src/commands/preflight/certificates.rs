@@ -158,9 +158,7 @@ async fn check_for_peers(
     }
     for url in https_urls(&topology.own_urls) {
         for &source in &sources {
-            let from = source
-                .map(|ip| format!(" and for connections from {ip}"))
-                .unwrap_or_default();
+            let from = source.map_or_default(|ip| format!(" and for connections from {ip}"));
             match handshake(&files, &files, url.host(), source).await {
                 Ok(()) => report.ok(format!("the peer certificate is valid for {url}{from}")),
                 Err(error) => report.add(

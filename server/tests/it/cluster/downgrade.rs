@@ -455,8 +455,8 @@ fn a_cluster_forced_anew_is_of_the_release_it_was_of() {
     wait_version(&group, "3.5.0");
     // etcd commits to its database ten times a second; the version is read from there.
     std::thread::sleep(Duration::from_secs(1));
-    for seat in 0..3 {
-        group.seats[seat].kill();
+    for seat in &mut group.seats[0..3] {
+        seat.kill();
     }
     group.seats[0].program = varve_without_flags();
     group.seats[0].flags = vec!["--force-new-cluster".to_owned()];

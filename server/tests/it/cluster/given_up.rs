@@ -153,8 +153,8 @@ fn assert_no_canceled_write(group: &Group, seat: usize) {
 fn a_write_that_was_canceled_without_a_leader_does_not_happen_when_there_is_one(program: Program) {
     with_three(program, |mut group, _| {
         let lease = grant(&group, 0);
-        for other in 1..3 {
-            group.seats[other].kill();
+        for other in &mut group.seats[1..3] {
+            other.kill();
         }
         block_on(async {
             let channel = connect(&group, 0).await;

@@ -123,8 +123,8 @@ fn restore_cluster(utl: &std::path::Path) {
         );
     }
     group.equal_hashes();
-    for seat in 0..3 {
-        group.seats[seat].kill();
+    for seat in &mut group.seats[0..3] {
+        seat.kill();
     }
     for seat in 0..3 {
         group.start(seat, &[seat], "existing");

@@ -119,10 +119,7 @@ impl History {
             let is_deletion = event.r#type() == EventType::Delete;
             let pair = event.kv.unwrap_or_default();
             let revision = pair.mod_revision;
-            let origin = known
-                .get(&revision)
-                .map(authors::describe)
-                .unwrap_or_default();
+            let origin = known.get(&revision).map_or_default(authors::describe);
             let key = if self.prefix {
                 go_quoted(&pair.key) + " "
             } else {
@@ -193,10 +190,10 @@ fn changes(before: Option<&KeyValue>, pair: &KeyValue, colours: bool) -> String 
         Some(Err(opaque)) => format!("# {opaque}\n{}", text(pair)),
         None => text(pair),
     };
-    let (mut old, mut new) = (before.map(decoded).unwrap_or_default(), decoded(pair));
+    let (mut old, mut new) = (before.map_or_default(decoded), decoded(pair));
     // Different bytes can decode to the same text.
     if old == new {
-        (old, new) = (before.map(text).unwrap_or_default(), text(pair));
+        (old, new) = (before.map_or_default(text), text(pair));
     }
     let mut out = String::new();
     for (side, line) in changed_lines(&old, &new, 1) {

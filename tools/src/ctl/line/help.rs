@@ -88,7 +88,7 @@ pub(crate) fn overview(command: &Command) -> String {
         writeln!(text, "\n{title}").expect("a String takes everything");
         for name in names {
             let about = command.find_subcommand(name).and_then(Command::get_about);
-            let about = about.map(ToString::to_string).unwrap_or_default();
+            let about = about.map_or_default(ToString::to_string);
             writeln!(text, "  {name:<12} {about}").expect("a String takes everything");
         }
     }

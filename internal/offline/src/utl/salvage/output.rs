@@ -1,5 +1,5 @@
 //! Writes a snapshot file: a bbolt database followed by its SHA-256.
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, Result, anyhow, bail};
@@ -83,7 +83,11 @@ impl Output {
         let append_checksum = |mut file: &std::fs::File| {
             file.set_len(len)?;
             let mut hasher = Sha256::new();
-            std::io::copy(&mut file.take(len), &mut hasher)?;
+            let mut database = BufReader::new(file.take(len));
+            while !database.fill_buf()?.is_empty() {
+                hasher.update(database.buffer());
+                database.consume(database.buffer().len());
+            }
             file.write_all(&hasher.finalize())?;
             file.sync_all()
         };

@@ -125,7 +125,7 @@ fn a_write_to_very_many_ranges_invalidates_all_ranges() {
 
 /// The keys of one or two letters that a range has.
 fn keys(key: &[u8], end: &[u8]) -> BTreeSet<Vec<u8>> {
-    let letters = [b'a', b'b', b'c'];
+    let letters = *b"abc";
     let one = letters.iter().map(|a| vec![*a]);
     let two = letters
         .iter()

@@ -63,7 +63,7 @@ impl Queue {
         let take = |room: usize| room.checked_sub(1);
         let taken = self
             .room
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
+            .try_update(Ordering::Relaxed, Ordering::Relaxed, take);
         if taken.is_err() || self.bytes.load(Ordering::Relaxed) > MAX_BYTES {
             self.overflowed.notify_one();
             return Delivery::Behind;

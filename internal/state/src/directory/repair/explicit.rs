@@ -107,7 +107,7 @@ impl Files {
     fn advise(&self, advice: Advice, flags: Option<&Subject>) -> String {
         // It names no recovery command: one that lacks an archive from the member's variables could choose older data.
         let member = Subject {
-            engine: self.engine.map(|it| it.to_string()).unwrap_or_default(),
+            engine: self.engine.map_or_default(|it| it.to_string()),
             config_file: flags.and_then(|it| it.config_file.as_deref().map(advice::absolute)),
             ..advice::subject(&self.dir, flags.and_then(|it| it.token.as_deref()))
         };

@@ -43,7 +43,7 @@ fn agree(etcd: Program, version: &str) {
     ]
     .concat();
     for (result, target) in (0..5).flat_map(|result| (0..6).map(move |target| (result, target))) {
-        for key in [b'x', b'y'] {
+        for key in *b"xy" {
             let compare = field(1, &[&[0x08, result, 0x10, target, 0x1a, 1, key, 0x20, 9]]);
             let [theirs, ours] = [ETCD, VARVE].map(|seat| {
                 let response = send(&group, seat, Method::Txn, &[&compare, &branches]).unwrap();

@@ -86,8 +86,8 @@ fn a_follower_that_got_no_data_joins_a_later_recovery() {
     let mut group = cluster(5, false, &[]);
     group.seats[0].stop();
     group.ctl_at_last(&[1], &["put", "later", "x"]);
-    for seat in 1..5 {
-        group.seats[seat].stop();
+    for seat in &mut group.seats[1..5] {
+        seat.stop();
     }
     apply(&plan(&group, 0, &[], 0), 0);
     start_recovered(&mut group, 0);

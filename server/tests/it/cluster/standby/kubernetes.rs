@@ -35,8 +35,8 @@ fn kill_under_load(group: &mut Group, standby: usize) -> (BTreeMap<i64, String>,
         let served = last_of(100);
         group.wait_healthy(standby);
         last_of(300);
-        for voter in 0..standby {
-            group.seats[voter].kill();
+        for voter in &mut group.seats[0..standby] {
+            voter.kill();
         }
         served
     });

@@ -342,7 +342,7 @@ impl<'a> Server<'a> {
             list.header
                 .is_some_and(|own| own.member_id == header.member_id)
         });
-        let members = list.map(|list| list.members).unwrap_or_default();
+        let members = list.map_or_default(|list| list.members);
         let own = members.iter().find(|member| member.id == header.member_id);
         let process_start = metrics
             .sum("process_start_time_seconds")
