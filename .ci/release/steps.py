@@ -47,8 +47,8 @@ STORAGE_AND_TESTS = only(*STORAGE_CRATES)
 DRILL = Paths(("dev/drill/*", *pages("production", "reference/varve").include), ("*/README.md",))
 # Only plans that consist of requests reach the comparison.
 OPERATOR_DRILL = Paths(DRILL.include, (*DRILL.exclude, "dev/drill/src/compare*", "dev/drill/comparisons/*"))
-CROSS_BUILD = only(".ci/check-target", ".ci/sysroot")
-WINE = only(".ci/wine", ".ci/sysroot", "dev/released/*")
+CROSS_BUILD = only(".ci/check-target", ".ci/sysroot", ".ci/cross-cargo")
+WINE = only(".ci/wine", ".ci/sysroot", ".ci/cross-cargo", "dev/released/*")
 BENCHMARKS = ".ci/release/benchmarks.py"
 PAGE_RUNNER = only("dev/xtask/src/pages*")
 # It names the previous release.
