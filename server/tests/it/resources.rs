@@ -29,6 +29,19 @@ fn a_database_can_be_kept_in_memory() {
     assert_ne!(locked.unwrap().trim(), "0 kB");
 }
 
+/// The allocator must not disable them for the whole process, because WAL replay uses them.
+#[test]
+fn the_setting_for_transparent_huge_pages_is_inherited() {
+    let setting = |pid: u32| {
+        let status = std::fs::read_to_string(format!("/proc/{pid}/status")).unwrap();
+        let line = status.lines().find(|line| line.starts_with("THP_enabled:"));
+        line.map(str::to_owned)
+    };
+    let dir = scratch();
+    let server = Member::new(dir.path()).start();
+    assert_eq!(setting(server.id()), setting(std::process::id()));
+}
+
 #[test]
 fn unused_space_is_given_back_at_start_if_it_is_worth_it() {
     let dir = scratch();
