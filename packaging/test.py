@@ -75,8 +75,12 @@ class Container:
         run("cp", "-al", work / find(r"--from=build /(\S+) /", stage), self.root)
         (self.root / "proc").mkdir()
         # Unlike release binaries, the binaries under test are linked dynamically.
-        for library in re.findall(r"(/\S+) \(", run("ldd", work / "bin/varve")):
-            run("install", "-D", library, f"{self.root}{library}")
+        self.add_libraries_of(work / "bin/varve")
+
+    def add_libraries_of(self, program: Path | str) -> None:
+        """The image has no ld.so.cache, so every library but the loader goes into a default directory."""
+        for name, path in re.findall(r"(?:(\S+) => )?(/\S+) \(", run("ldd", program)):
+            run("install", "-D", path, f"{self.root}/usr/lib/{name}" if name else f"{self.root}{path}")
 
     def command(self, arguments: Sequence[str], env: Sequence[str] = ()) -> list[str]:
         uid = self.config["USER"].split(":")[0]
@@ -213,6 +217,7 @@ class Packages(unittest.TestCase):
 
         program, *flags = re.findall(r"- (.*)", find(r"command:\n((?: +- .*\n)+)", manifest.read_text()))
         shutil.copy(os.environ["VARVE_ETCD36"], container.root / "real-etcd")
+        container.add_libraries_of(os.environ["VARVE_ETCD36"])
         pki = "/etc/kubernetes/pki/etcd"
         client = ["etcdctl", "--endpoints=https://127.0.0.1:2379", f"--cacert={pki}/ca.crt"]
         client += [f"--cert={pki}/healthcheck-client.crt", f"--key={pki}/healthcheck-client.key"]
