@@ -3,6 +3,9 @@
 //! Used by the dump tools and varvectl, whose listings are those of etcd's.
 use std::fmt::Write as _;
 
+use icu_properties::CodePointMapData;
+use icu_properties::props::{GeneralCategory, GeneralCategoryGroup};
+
 fn push(out: &mut String, what: impl std::fmt::Display) {
     write!(out, "{what}").expect("a String takes everything");
 }
@@ -135,15 +138,11 @@ fn unescape<'a>(text: &'a str, out: &mut Vec<u8>) -> Option<&'a str> {
     text.get(length..)
 }
 
-/// A character Rust would write as it is counts as printable for Go too. Rust escapes a combining mark
-/// only where it would combine with the opening quote; Go does not, so one stands before it here.
+/// Go's `strconv.IsPrint`. `escape_debug` is no substitute, because its rule changes between Rust releases.
 fn is_printable(c: char) -> bool {
-    if matches!(c, '\'' | '"' | '\\') {
-        return true;
-    }
-    let mut text = String::with_capacity(5);
-    text.extend(['a', c]);
-    text.escape_debug().count() == 2
+    const UNPRINTABLE: GeneralCategoryGroup =
+        GeneralCategoryGroup::Other.union(GeneralCategoryGroup::Separator);
+    c == ' ' || !UNPRINTABLE.contains(CodePointMapData::<GeneralCategory>::new().get(c))
 }
 
 /// The text that bytes are, if all of it can be shown as it is.
