@@ -66,7 +66,7 @@ pub enum ArchiveError {
     #[error(
         "the members diverged: at index {index}, timeline {} has revision {}, but timeline {} has revision {}. \
          Restore an earlier point, or move the wrong member's timelines out of the archive",
-        first.0.escape_debug(), first.1, second.0.escape_debug(), second.1
+        varve_syntax::escape(&first.0), first.1, varve_syntax::escape(&second.0), second.1
     )]
     #[non_exhaustive]
     Diverged {
@@ -82,7 +82,7 @@ pub enum ArchiveError {
         "this member was already restored to this point and started (timeline {}). Restoring it again would reuse the \
          cluster ID, so members of both attempts could join each other and diverge. Restore all members with a new \
          --initial-cluster-token, or, if the cluster is still running, remove this member and add it again",
-        timeline.escape_debug()
+        varve_syntax::escape(timeline)
     )]
     #[non_exhaustive]
     IdentityInUse {

@@ -3,8 +3,7 @@
 //! Used by the dump tools and varvectl, whose listings are those of etcd's.
 use std::fmt::Write as _;
 
-use icu_properties::CodePointMapData;
-use icu_properties::props::{GeneralCategory, GeneralCategoryGroup};
+use varve_syntax::is_printable;
 
 fn push(out: &mut String, what: impl std::fmt::Display) {
     write!(out, "{what}").expect("a String takes everything");
@@ -136,13 +135,6 @@ fn unescape<'a>(text: &'a str, out: &mut Vec<u8>) -> Option<&'a str> {
     };
     out.push(byte);
     text.get(length..)
-}
-
-/// Go's `strconv.IsPrint`. `escape_debug` is no substitute, because its rule changes between Rust releases.
-fn is_printable(c: char) -> bool {
-    const UNPRINTABLE: GeneralCategoryGroup =
-        GeneralCategoryGroup::Other.union(GeneralCategoryGroup::Separator);
-    c == ' ' || !UNPRINTABLE.contains(CodePointMapData::<GeneralCategory>::new().get(c))
 }
 
 /// The text that bytes are, if all of it can be shown as it is.

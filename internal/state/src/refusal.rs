@@ -176,7 +176,7 @@ impl Engines<'_> {
                 }
                 None => format!("to use a custom engine, first run: {}", StartError::conversion(self.dir, EngineKind::Btree)),
             };
-            let engine = custom.as_deref().unwrap_or("lsm").escape_debug();
+            let engine = varve_syntax::escape(custom.as_deref().unwrap_or("lsm"));
             let what = format!("the database uses the {engine} engine; {advice}");
             return Err(StartError::Mismatch { path, what });
         }

@@ -12,11 +12,14 @@
 #![forbid(unsafe_code)]
 
 mod format;
+mod printable;
 mod url;
 mod values;
 
 #[doc(hidden)]
 pub use format::{format_duration, human_bytes};
+#[doc(hidden)]
+pub use printable::{escape, is_printable};
 pub use url::{Scheme, Url, split_host_port};
 pub use values::{
     DurationError, parse_bool, parse_count, parse_days, parse_digits, parse_duration,

@@ -90,6 +90,7 @@ impl Names {
         if !self.has_hosts() {
             return Err(Rejection::NoNames(host.to_owned()));
         }
+        #[expect(clippy::disallowed_methods, reason = "a valid DNS name is ASCII")]
         let dns = self.dns.iter().map(|name| name.escape_debug().to_string());
         let valid: Vec<String> = dns
             .chain(self.addresses().map(|ip| ip.to_string()))

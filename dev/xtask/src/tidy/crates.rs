@@ -37,7 +37,7 @@ const EDGES: [(&str, Option<&[&str]>); 38] = [
             "raft", "wal", "snap", "vfs", "proto", "rpc", "tls", "v2store",
         ]),
     ),
-    ("archive", Some(&["proto", "rpc", "vfs", "wal"])),
+    ("archive", Some(&["proto", "rpc", "syntax", "vfs", "wal"])),
     ("kubernetes", Some(&["proto"])),
     (
         "client",
@@ -177,7 +177,7 @@ const RUNTIMES: [&str; 6] = ["tokio", "hyper", "tonic", "axum", "async-", "futur
 /// and the messages that the core speaks must not take that away.
 const FEW: [(&str, &[&str]); 5] = [
     ("raft", &["bytes"]),
-    ("syntax", &[]),
+    ("syntax", &["icu_properties"]),
     ("proto", &["base64", "bytes", "prost"]),
     ("v2store", &["chrono", "memchr", "thiserror"]),
     ("wire", &["bytes"]),

@@ -103,13 +103,13 @@ impl fmt::Display for HistorySummary {
         let members: BTreeSet<_> = self
             .timelines
             .iter()
-            .map(|timeline| timeline.member.escape_debug().to_string())
+            .map(|timeline| varve_syntax::escape(&timeline.member))
             .collect();
         let cluster = self.cluster_id.as_deref().unwrap_or("unknown");
         write!(
             f,
             "{}: cluster {cluster}, written by {}, up to {}",
-            self.name.escape_debug(),
+            varve_syntax::escape(&self.name),
             Vec::from_iter(members).join(" and "),
             self.latest
         )?;
@@ -118,11 +118,11 @@ impl fmt::Display for HistorySummary {
                 f,
                 ", restored from revision {} of {}",
                 parent.revision,
-                parent.timeline.escape_debug()
+                varve_syntax::escape(&parent.timeline)
             )?;
         }
         if let Some(successor) = &self.superseded_by {
-            write!(f, ", superseded by {}", successor.escape_debug())?;
+            write!(f, ", superseded by {}", varve_syntax::escape(successor))?;
         }
         Ok(())
     }

@@ -34,18 +34,6 @@ fn quoting_is_that_of_go_and_of_protobuf() {
 }
 
 #[test]
-fn printable_characters_are_letters_marks_numbers_punctuation_symbols_and_space() {
-    // Marks in Hindi and Thai, an enclosing mark, a Hangul filler and an emoji's variation selector.
-    for c in "a 1.$\u{941}\u{9be}\u{e48}\u{20dd}\u{3164}\u{fe0f}\u{1f600}".chars() {
-        assert!(is_printable(c), "{c:?}");
-    }
-    // Controls, a bidirectional override, separators, private use and a noncharacter.
-    for c in "\0\u{7f}\u{9b}\u{202e}\u{2028}\u{2029}\u{3000}\u{e000}\u{ffff}".chars() {
-        assert!(!is_printable(c), "{c:?}");
-    }
-}
-
-#[test]
 fn long_strings_lose_their_middle() {
     assert_eq!(excerpt(b"0123456789", 5, 6), "\"0123456789\"");
     assert_eq!(excerpt(b"0123456789", 2, 3), "\"01\"...\"789\"");

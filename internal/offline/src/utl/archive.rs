@@ -80,10 +80,14 @@ fn list(location: &Location, is_json: bool, console: &mut Console<'_>) -> Result
 fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<()> {
     let out = &mut console.out;
     let status = match &history.superseded_by {
-        Some(successor) => format!("superseded by {}", successor.escape_debug()),
+        Some(successor) => format!("superseded by {}", varve_syntax::escape(successor)),
         None => "current".to_owned(),
     };
-    writeln!(out, "History {} ({status})", history.name.escape_debug())?;
+    writeln!(
+        out,
+        "History {} ({status})",
+        varve_syntax::escape(&history.name)
+    )?;
     writeln!(
         out,
         "  Cluster:     {}",
@@ -95,7 +99,7 @@ fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<
             "  Origin:      revision {} (index {}) of {}",
             parent.revision,
             parent.index,
-            parent.timeline.escape_debug()
+            varve_syntax::escape(&parent.timeline)
         )?;
     }
     for range in &history.ranges {
@@ -122,8 +126,8 @@ fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<
         writeln!(
             out,
             "  Timeline:    {} (member {}, {}, {})",
-            timeline.name.escape_debug(),
-            timeline.member.escape_debug(),
+            varve_syntax::escape(&timeline.name),
+            varve_syntax::escape(&timeline.member),
             indicatif::HumanBytes(timeline.bytes),
             if timeline.encrypted {
                 "encrypted"
@@ -219,7 +223,7 @@ pub(super) fn with_advice(error: ReplayError, chain: &Chain) -> anyhow::Error {
     match error {
         ReplayError::NotReached { .. } => anyhow!(
             "{error}. To restore that point, use --timeline {} --to-index {}",
-            chain.history().name.escape_debug(),
+            varve_syntax::escape(&chain.history().name),
             chain.position().index
         ),
         _ => error.into(),

@@ -248,7 +248,7 @@ fn print(
             );
             rows.push(json!({ "file": path, "kind": kind, "expires": expires, "hosts": hosts }));
             let cells = [path, kind.to_owned(), expires, hosts.join(" ")];
-            table.row(cells.map(|cell| cell.escape_debug().to_string()));
+            table.row(cells.map(|cell| varve_syntax::escape(&cell)));
         }
     }
     match format {

@@ -172,7 +172,7 @@ impl Derived {
     /// Prints the members of the new cluster, and what to do next.
     pub(super) fn report(&self, cluster: &InitialCluster, console: &mut Console<'_>) -> Result<()> {
         let members = cluster.to_string();
-        let members = members.escape_debug();
+        let members = varve_syntax::escape(&members);
         if cluster.len() > 1 {
             console.note(&format_args!(
                 "the new cluster has {} members, each of which needs this restore: {members}",

@@ -247,8 +247,8 @@ fn print_text(
             out,
             "New member:       {:x}, named {}, at {}",
             new.member_id,
-            new.name.escape_debug(),
-            new.peer_urls.join(",").escape_debug()
+            varve_syntax::escape(&new.name),
+            varve_syntax::escape(&new.peer_urls.join(","))
         )?;
     }
     Ok(())

@@ -64,7 +64,7 @@ pub(super) fn run(args: &Recovery, is_json: bool, console: &mut Console<'_>) -> 
     if to.has_peers() {
         console.note(&format_args!(
             "restore the other members with --timeline {} --to-index {}",
-            history.name.escape_debug(),
+            varve_syntax::escape(&history.name),
             position.index
         ))?;
     }

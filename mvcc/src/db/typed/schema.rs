@@ -159,6 +159,10 @@ impl<K: TypedKey, V: ValueCodec> Schema<K, V> {
 }
 
 /// The types that a key's header names.
+#[expect(
+    clippy::disallowed_methods,
+    reason = "Unicode tables are too large a dependency for a codec's name"
+)]
 fn describe(key: &[u8]) -> String {
     let types = key.strip_prefix(&[VERSION_1]).and_then(|mut rest| {
         let key_type = read_type_name(&mut rest, MAX_DESCRIBED_DEPTH)?;

@@ -193,7 +193,7 @@ impl Start {
             return Err(format!(
                 "cert has non empty Common Name ({}): {}; every client of the proxy would get this user's \
                  permissions, so use a certificate without a common name",
-                name.escape_debug(),
+                varve_syntax::escape(&name),
                 self.cert
             ));
         }
