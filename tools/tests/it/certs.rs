@@ -143,6 +143,14 @@ fn renewal_keeps_keys_hosts_and_file_modes() {
 }
 
 #[test]
+fn a_listed_path_keeps_its_combining_marks() {
+    let pki = Pki::new();
+    pki.certs("create tls --client हिंदी");
+    let listed = pki.certs("list tls");
+    assert!(listed.contains("tls/हिंदी.crt"), "{listed}");
+}
+
+#[test]
 fn renewal_keeps_each_validity_period() {
     let pki = Pki::new();
     pki.certs("create . --client long --days 1825 --ca-days 7300");
