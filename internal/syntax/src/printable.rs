@@ -40,7 +40,8 @@ mod tests {
 
     #[test]
     fn escaping_keeps_combining_marks() {
-        assert_eq!(escape("हिंदी e\u{301}"), "हिंदी e\u{301}");
+        let text = "\u{939}\u{93f}\u{902}\u{926}\u{940} e\u{301}";
+        assert_eq!(escape(text), text);
         assert_eq!(escape("'\"\\\n\u{1b}\u{202e}"), r#"\'\"\\\n\u{1b}\u{202e}"#);
     }
 }

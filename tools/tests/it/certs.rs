@@ -145,9 +145,10 @@ fn renewal_keeps_keys_hosts_and_file_modes() {
 #[test]
 fn a_listed_path_keeps_its_combining_marks() {
     let pki = Pki::new();
-    pki.certs("create tls --client हिंदी");
+    let hindi = "\u{939}\u{93f}\u{902}\u{926}\u{940}";
+    pki.certs(&format!("create tls --client {hindi}"));
     let listed = pki.certs("list tls");
-    assert!(listed.contains("tls/हिंदी.crt"), "{listed}");
+    assert!(listed.contains(&format!("tls/{hindi}.crt")), "{listed}");
 }
 
 #[test]
