@@ -18,8 +18,13 @@ const same = (bytes) => bytes;
 
 const [address, ...files] = process.argv.slice(2);
 const [ca, cert, key] = files.map((name) => fs.readFileSync(name));
-const credentials = ca ? grpc.credentials.createSsl(ca, key, cert) : grpc.credentials.createInsecure();
+// Node.js rejects an IP address as the SNI name, so this sends a placeholder and still verifies the address.
+const checkServerIdentity = (_, peer) => require('node:tls').checkServerIdentity(address.split(':')[0], peer);
+const credentials = ca
+  ? grpc.credentials.createSsl(ca, key, cert, { checkServerIdentity })
+  : grpc.credentials.createInsecure();
 const client = new grpc.Client(address, credentials, {
+  ...(ca && { 'grpc.ssl_target_name_override': 'localhost' }),
   'grpc.max_receive_message_length': -1,
   'grpc.max_send_message_length': -1,
 });

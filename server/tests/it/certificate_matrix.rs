@@ -170,7 +170,7 @@ fn key_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) -> &
     wait(&mut process, || get(address, "/version")).map_or("fails", |_| "starts")
 }
 
-/// `weak` is this program's expected verdict on rows marked "weak".
+/// `weak` is this program's expected verdict on rows marked "weak". A row with two verdicts has Varve's first.
 fn check(
     program: &Path,
     table: &str,
@@ -184,6 +184,8 @@ fn check(
         .filter(|row| !row.is_empty() && !row.starts_with('#'))
     {
         let (expected, recipe) = row.split_once(' ').unwrap();
+        let (varve, etcd) = expected.split_once('/').unwrap_or((expected, expected));
+        let expected = if program == VARVE { varve } else { etcd };
         let dir = scratch();
         let found = verdict(program, dir.path(), address, recipe);
         if found != if expected == "weak" { weak } else { expected } {
