@@ -12,13 +12,13 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import TextIO
 
-from record import Pass, Record, Repository
+from record import Pass, Paths, Record, Repository
 from steps import PACKAGES, PACKAGING, PROGRAMS, STEPS, Step
 
 ROOT = Path(__file__).resolve().parents[2]
 # Such variables can make a step test less, or test other binaries. `.ci/install` provides those that a step needs.
 OVERRIDES = (
-    *("VARVE_", "PROPTEST_", "RUSTFLAGS", "RUSTUP_TOOLCHAIN"),
+    *("VARVE_", "PROPTEST_", "RUST_TEST_", "RUSTC", "RUSTFLAGS", "RUSTUP_TOOLCHAIN", "CFLAGS", "MIMALLOC_"),
     *("CARGO_BUILD_", "CARGO_ENCODED_", "CARGO_PROFILE_", "CARGO_TARGET_"),
 )
 ALLOWED = ("VARVE_GOLDEN", "VARVE_GLIBC_LICENSES", "VARVE_BENCH_DIR", "CARGO_BUILD_JOBS", "CARGO_TARGET_DIR")
@@ -67,12 +67,18 @@ class Release:
     def why_not_current(self, step: Step, passed: Pass | None) -> str | None:
         if not passed:
             return "no pass is recorded"
+        if self.unfinished_marker(step).exists():
+            return "its last run in this checkout has not passed"
         changes = self.repository.changes(passed.commit, step.inputs)
         return f"changed since {passed.commit}: {summarize(changes)}" if changes else None
 
     def must_run(self, step: Step) -> bool:
         """A release ends with its packages, even if they were first built in another checkout."""
-        return bool(self.why_due(step)) or (step == PACKAGES and not self.has_packages())
+        return bool(self.why_due(step)) or (step == PACKAGES and not self.has_packages(PACKAGES.inputs))
+
+    def unfinished_marker(self, step: Step) -> Path:
+        """Exists from a run's start until its pass, because Git can restore an earlier pass to the record."""
+        return self.packaged / f"{step.name}.unfinished"
 
     def run(self, step: Step) -> bool:
         """Returns whether a pass was recorded."""
@@ -98,12 +104,14 @@ class Release:
         if changes := self.repository.changes(commit, step.inputs):
             return refuse(step, f"not run, because of uncommitted changes: {summarize(changes)}")
         # A failure or an interruption outweighs an earlier pass.
+        self.unfinished_marker(step).touch()
         self.record.set(step.name, None)
         if not self.execute(step, self.packaged):
             return False
         if changes := self.repository.changes(commit, step.inputs) or self.repository.touched(began_ns, step.inputs):
             return refuse(step, f"not recorded, because of changes while it ran: {summarize(changes)}")
         self.record.set(step.name, Pass(commit, (time.time_ns() - began_ns) // 10**9))
+        self.unfinished_marker(step).unlink()
         return True
 
     def build_packages(self) -> bool:
@@ -114,10 +122,10 @@ class Release:
             stamp.write_text(self.record.read()[PACKAGES.name].commit)
         return has_passed
 
-    def has_packages(self) -> bool:
+    def has_packages(self, inputs: tuple[Paths, ...] = (PROGRAMS, PACKAGING)) -> bool:
         """The record cannot tell, because it is shared with other checkouts."""
         stamp = self.packaged / "commit"
-        return stamp.exists() and not self.repository.changes(stamp.read_text(), (PROGRAMS, PACKAGING))
+        return stamp.exists() and not self.repository.changes(stamp.read_text(), inputs)
 
     def report(self) -> None:
         passes = self.record.read()

@@ -6,11 +6,11 @@ from record import Paths
 
 NOT_SHIPPED = ("*.md", "docs/*", ".ci/*", ".github/*", "dev/*", "benches/*", "packaging/*")
 TESTS = ("*/tests/*", "*/tests.rs", "*/benches/*", "*/examples/*")
-STORAGE_CRATES = ("Cargo.*", "rust-toolchain*", "proto/*", "vfs/*", "wal/*", "snap/*", "backend*", "mvcc/*")
+ABOVE_STORAGE = ("client/*", "internal/*", "raft/*", "raftnode/*", "server/*", "tls/*", "tools/*", "v2store/*", "wire/*")
 
 # These list what does not count, so that a new directory does.
 PROGRAMS = Paths(("*",), NOT_SHIPPED + TESTS)
-STORAGE = Paths(STORAGE_CRATES, NOT_SHIPPED + TESTS)
+STORAGE = Paths(("*",), NOT_SHIPPED + TESTS + ABOVE_STORAGE)
 PACKAGING = Paths(("packaging/*", "dev/manual/*"), ("*.md", "packaging/installed/*", "*test*"))
 
 
@@ -43,13 +43,13 @@ def pages(*names: str) -> Paths:
 SUITES = only(*TESTS, "benches/*", "dev/*", "packaging/monitoring/*")
 # The drill is a separate program, which the cluster tests do not run.
 CLUSTER_SUITES = Paths(SUITES.include, (*SUITES.exclude, "dev/drill/*"))
-STORAGE_AND_TESTS = only(*STORAGE_CRATES)
+STORAGE_AND_TESTS = (Paths(("*",), NOT_SHIPPED + ABOVE_STORAGE), only("dev/testkit/*"))
 DRILL = Paths(("dev/drill/*", *pages("production", "reference/varve").include), ("*/README.md",))
 # Only plans that consist of requests reach the comparison.
 OPERATOR_DRILL = Paths(DRILL.include, (*DRILL.exclude, "dev/drill/src/compare*", "dev/drill/comparisons/*"))
 CROSS_BUILD = only(".ci/check-target", ".ci/sysroot", ".ci/cross-cargo")
 WINE = only(".ci/wine", ".ci/sysroot", ".ci/cross-cargo", "dev/released/*")
-BENCHMARKS = ".ci/release/benchmarks.py"
+BENCHMARKS = only(".ci/release/benchmarks.py", "benches/Cargo.toml")
 PAGE_RUNNER = only("dev/xtask/src/pages*")
 # It names the previous release.
 PREVIOUS = only(".ci/install")
@@ -59,8 +59,8 @@ STEPS = [
     PACKAGES,
     on_packages("installed", PACKAGING, pages("*"), Paths(("packaging/installed/*",), ("*/upgrade.py", "*/ledger.py"))),
     on_packages("upgrade", PACKAGING, PREVIOUS, pages("production"), only("packaging/installed/*")),
-    on_packages("bench_server", PREVIOUS, only("benches/run", "benches/driver/*", "benches/clients/*", BENCHMARKS)),
-    on_source("bench_library", STORAGE, PREVIOUS, only("benches/db/*", "benches/shared/*", BENCHMARKS)),
+    on_packages("bench_server", PREVIOUS, BENCHMARKS, only("benches/run", "benches/driver/*", "benches/clients/*")),
+    on_source("bench_library", STORAGE, PREVIOUS, BENCHMARKS, only("benches/db/*", "benches/shared/*")),
     on_source("test", PROGRAMS, SUITES, pages("*"), Paths(("*/README.md",))),
     on_source("test_slow", PROGRAMS, SUITES, pages("forensics")),
     on_source("test_lsm", PROGRAMS, SUITES),
@@ -69,12 +69,12 @@ STEPS = [
     on_packages("suite_long", only(".ci/suite*")),
     on_source("macos", PROGRAMS, SUITES, CROSS_BUILD),
     on_source("sim", PROGRAMS, only("dev/sim/*")),
-    on_source("wine", STORAGE_AND_TESTS, WINE),
+    on_source("wine", *STORAGE_AND_TESTS, WINE),
     on_source("readme_long", PROGRAMS, Paths(("README.md",)), only(".ci/readme", "benches/*", "*/examples/*")),
     on_packages("helm_long", PAGE_RUNNER, pages("helm", "kubernetes"), only("packaging/helm/*", "packaging/kubernetes/*")),
     on_source("kine", PROGRAMS, PAGE_RUNNER, pages("from-kine")),
-    on_source("targets", STORAGE_AND_TESTS, CROSS_BUILD),
-    on_source("wine_long", PROGRAMS, STORAGE_AND_TESTS, WINE, CROSS_BUILD, only("client/examples/*")),
+    on_source("targets", *STORAGE_AND_TESTS, CROSS_BUILD),
+    on_source("wine_long", PROGRAMS, *STORAGE_AND_TESTS, WINE, CROSS_BUILD, only("client/examples/*")),
     on_packages("powercut", only("dev/powercut/*")),
     on_packages("drill_remedies", OPERATOR_DRILL),
     on_packages("drill_long", OPERATOR_DRILL, PREVIOUS),

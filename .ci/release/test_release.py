@@ -9,6 +9,7 @@ import subprocess
 import tempfile
 import threading
 import time
+import tomllib
 import unittest
 from collections.abc import Callable
 from contextlib import ExitStack, redirect_stderr, redirect_stdout
@@ -76,7 +77,9 @@ class Recording(unittest.TestCase):
             "packaging/monitoring/alerts.yml": {"packages", "upgrade", "test"},
             "packaging/varve.service": {"packages", "upgrade"},
             "server/src/lib.rs": names - {"targets"},
-            "new crate/src/\u00e9.rs": names - {"targets"},
+            "new crate/src/\u00e9.rs": names,
+            ".cargo/config.toml": names,
+            "dev/testkit/src/lib.rs": {"test", "targets"},
             "mvcc/src/lib.rs": names,
             "Cargo.lock": names,
         }
@@ -100,11 +103,29 @@ class Recording(unittest.TestCase):
                 self.commit(changed)
                 self.assertEqual(self.passed(), names - due)
 
+    def test_build_settings_make_the_benchmarks_due(self) -> None:
+        for changed in (".cargo/config.toml", "benches/Cargo.toml"):
+            with self.subTest(changed):
+                self.run_steps("packages", "bench_library", "bench_server")
+                self.commit(changed)
+                self.assertEqual(self.passed() - {"packages"}, set())
+
     def test_a_failure_removes_an_earlier_pass(self) -> None:
         self.run_steps("sim", "targets")
         self.failing = {"sim"}
         self.run_steps("sim")
         self.assertEqual(self.passed(), {"targets"})
+
+    def test_restoring_the_record_does_not_hide_a_failure(self) -> None:
+        self.run_steps("sim")
+        self.commit()
+        self.failing = {"sim"}
+        self.run_steps("sim")
+        self.release.repository.git("checkout", "--quiet", ".")
+        self.assertEqual(self.passed(), set())
+        self.failing = set()
+        self.run_steps("sim")
+        self.assertEqual(self.passed(), {"sim"})
 
     def test_a_second_run_of_a_step_says_that_it_waits_for_the_first(self) -> None:
         second = threading.Thread(target=self.run_steps, args=["sim"])
@@ -135,6 +156,12 @@ class Recording(unittest.TestCase):
         (self.release.packaged / "commit").unlink()
         self.assertTrue(self.release.must_run(PACKAGES))
 
+    def test_outdated_packages_are_built_despite_a_pass_in_another_checkout(self) -> None:
+        self.run_steps("packages")
+        self.commit("CHANGELOG.md")
+        self.release.record.set("packages", Pass(self.release.repository.head(), 1))
+        self.assertTrue(self.release.must_run(PACKAGES))
+
     def test_a_step_inherits_the_lock_but_no_overrides(self) -> None:
         seen = self.release.packaged / "seen"
         script = self.root / ".ci/run"
@@ -142,6 +169,7 @@ class Recording(unittest.TestCase):
         script.chmod(0o755)
         self.release.execute = execute
         dropped = ["VARVE_DRILL_SEEDS", "RUSTFLAGS", "RUSTUP_TOOLCHAIN", "CARGO_BUILD_TARGET", "CARGO_TARGET_X_RUNNER"]
+        dropped += ["RUSTC", "CFLAGS", *tomllib.loads((ROOT / ".cargo/config.toml").read_text())["env"]]
         variables = dict.fromkeys([*dropped, "CARGO_TARGET_DIR"], "1")
         with mock.patch("release.ROOT", self.root), mock.patch.dict(os.environ, variables):
             self.assertTrue(self.release.run(PACKAGES))
