@@ -69,12 +69,12 @@ class Release:
             return "no pass is recorded"
         if self.unfinished_marker(step).exists():
             return "its last run in this checkout has not passed"
-        changes = self.repository.changes(passed.commit, step.inputs)
-        return f"changed since {passed.commit}: {summarize(changes)}" if changes else None
-
-    def must_run(self, step: Step) -> bool:
-        """A release ends with its packages, even if they were first built in another checkout."""
-        return bool(self.why_due(step)) or (step == PACKAGES and not self.has_packages(PACKAGES.inputs))
+        if changes := self.repository.changes(passed.commit, step.inputs):
+            return f"changed since {passed.commit}: {summarize(changes)}"
+        # A release ends with its packages, even if they were first built in another checkout.
+        if step == PACKAGES and not self.has_packages(PACKAGES.inputs):
+            return "this checkout's packages are missing or outdated"
+        return None
 
     def unfinished_marker(self, step: Step) -> Path:
         """Exists from a run's start until its pass, because Git can restore an earlier pass to the record."""
@@ -158,7 +158,7 @@ def main() -> None:
     selected = [by_name[name] for name in options.steps] or STEPS
     failed = set()
     for step in [] if options.status else selected:
-        if (options.steps or release.must_run(step)) and not release.run(step):
+        if (options.steps or release.why_due(step)) and not release.run(step):
             failed.add(step)
     release.report()
     if due := [step.name for step in selected if step in failed or release.why_due(step)]:

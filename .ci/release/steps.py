@@ -11,7 +11,7 @@ ABOVE_STORAGE = ("client/*", "internal/*", "raft/*", "raftnode/*", "server/*", "
 # These list what does not count, so that a new directory does.
 PROGRAMS = Paths(("*",), NOT_SHIPPED + TESTS)
 STORAGE = Paths(("*",), NOT_SHIPPED + TESTS + ABOVE_STORAGE)
-PACKAGING = Paths(("packaging/*", "dev/manual/*"), ("*.md", "packaging/installed/*", "*test*"))
+PACKAGING = Paths(("packaging/*", "dev/manual/*"), ("*.md", "packaging/installed/*", "packaging/test*", "*_test.py"))
 
 
 @dataclass(frozen=True)
@@ -40,17 +40,22 @@ def pages(*names: str) -> Paths:
     return Paths(tuple(f"docs/guide/src/{name}.md" for name in names))
 
 
-SUITES = only(*TESTS, "benches/*", "dev/*", "packaging/monitoring/*")
+# A harness counts as a whole directory, with the crates that it uses. Only the exceptions are single files.
+TESTKIT = "dev/testkit/*"
+WATCHDOG = ".ci/watchdog/*"
+SUITES = only(*TESTS, "benches/*", "dev/*", "packaging/monitoring/*", WATCHDOG)
 # The drill is a separate program, which the cluster tests do not run.
 CLUSTER_SUITES = Paths(SUITES.include, (*SUITES.exclude, "dev/drill/*"))
-STORAGE_AND_TESTS = (Paths(("*",), NOT_SHIPPED + ABOVE_STORAGE), only("dev/testkit/*"))
-DRILL = Paths(("dev/drill/*", *pages("production", "reference/varve").include), ("*/README.md",))
+STORAGE_AND_TESTS = (Paths(("*",), NOT_SHIPPED + ABOVE_STORAGE), only(TESTKIT))
+DRILL = Paths(("dev/drill/*", TESTKIT, *pages("production", "reference/varve").include), ("*/README.md",))
 # Only plans that consist of requests reach the comparison.
 OPERATOR_DRILL = Paths(DRILL.include, (*DRILL.exclude, "dev/drill/src/compare*", "dev/drill/comparisons/*"))
 CROSS_BUILD = only(".ci/check-target", ".ci/sysroot", ".ci/cross-cargo")
 WINE = only(".ci/wine", ".ci/sysroot", ".ci/cross-cargo", "dev/released/*")
-BENCHMARKS = only(".ci/release/benchmarks.py", "benches/Cargo.toml")
-PAGE_RUNNER = only("dev/xtask/src/pages*")
+BENCHMARKS = only(".ci/release/benchmarks.py", "benches/*", TESTKIT)
+PAGE_RUNNER = Paths(("dev/xtask/*", TESTKIT), ("dev/xtask/src/tidy*",))
+CHART = Paths(("packaging/*", "dev/released/*"), ("*.md", "packaging/installed/*"))
+CRATE_PAGES = Paths(("*/README.md",), ("docs/*", "dev/*", "benches/*"))
 # It names the previous release.
 PREVIOUS = only(".ci/install")
 PACKAGES = on_source("packages", PROGRAMS, PACKAGING, Paths(("README.md", "CHANGELOG.md")))
@@ -59,19 +64,19 @@ STEPS = [
     PACKAGES,
     on_packages("installed", PACKAGING, pages("*"), Paths(("packaging/installed/*",), ("*/upgrade.py", "*/ledger.py"))),
     on_packages("upgrade", PACKAGING, PREVIOUS, pages("production"), only("packaging/installed/*")),
-    on_packages("bench_server", PREVIOUS, BENCHMARKS, only("benches/run", "benches/driver/*", "benches/clients/*")),
-    on_source("bench_library", STORAGE, PREVIOUS, BENCHMARKS, only("benches/db/*", "benches/shared/*")),
+    on_packages("bench_server", PREVIOUS, BENCHMARKS),
+    on_source("bench_library", STORAGE, PREVIOUS, BENCHMARKS),
     on_source("test", PROGRAMS, SUITES, pages("*"), Paths(("*/README.md",))),
     on_source("test_slow", PROGRAMS, SUITES, pages("forensics")),
     on_source("test_lsm", PROGRAMS, SUITES),
     on_source("cluster_long", PROGRAMS, CLUSTER_SUITES),
-    on_source("examples", PROGRAMS, PAGE_RUNNER, Paths(("*/README.md",), ("docs/*", "dev/*", "benches/*"))),
+    on_source("examples", PROGRAMS, PAGE_RUNNER, CRATE_PAGES, pages("embedding")),
     on_packages("suite_long", only(".ci/suite*")),
     on_source("macos", PROGRAMS, SUITES, CROSS_BUILD),
-    on_source("sim", PROGRAMS, only("dev/sim/*")),
+    on_source("sim", PROGRAMS, only("dev/sim/*", WATCHDOG)),
     on_source("wine", *STORAGE_AND_TESTS, WINE),
     on_source("readme_long", PROGRAMS, Paths(("README.md",)), only(".ci/readme", "benches/*", "*/examples/*")),
-    on_packages("helm_long", PAGE_RUNNER, pages("helm", "kubernetes"), only("packaging/helm/*", "packaging/kubernetes/*")),
+    on_packages("helm_long", PAGE_RUNNER, pages("helm", "kubernetes"), CHART),
     on_source("kine", PROGRAMS, PAGE_RUNNER, pages("from-kine")),
     on_source("targets", *STORAGE_AND_TESTS, CROSS_BUILD),
     on_source("wine_long", PROGRAMS, *STORAGE_AND_TESTS, WINE, CROSS_BUILD, only("client/examples/*")),

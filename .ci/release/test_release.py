@@ -79,7 +79,9 @@ class Recording(unittest.TestCase):
             "server/src/lib.rs": names - {"targets"},
             "new crate/src/\u00e9.rs": names,
             ".cargo/config.toml": names,
-            "dev/testkit/src/lib.rs": {"test", "targets"},
+            "dev/testkit/src/lib.rs": {"test", "targets", "drill_long"},
+            ".ci/watchdog/watchdog.py": {"test"},
+            "packaging/helm/varve/templates/tests/probe.yaml": {"packages", "upgrade", "test"},
             "mvcc/src/lib.rs": names,
             "Cargo.lock": names,
         }
@@ -109,6 +111,20 @@ class Recording(unittest.TestCase):
                 self.run_steps("packages", "bench_library", "bench_server")
                 self.commit(changed)
                 self.assertEqual(self.passed() - {"packages"}, set())
+
+    def test_a_step_depends_on_all_of_its_harness(self) -> None:
+        cases = {
+            "dev/testkit/src/lib.rs": ["requests_long", "bench_server", "kine", "helm_long", "examples"],
+            "dev/xtask/src/main.rs": ["examples", "kine", "helm_long"],
+            "docs/guide/src/embedding.md": ["examples"],
+            "packaging/monitoring/alerts.yml": ["helm_long"],
+            "dev/released/7470a41/varve-0.2.0.tgz": ["helm_long"],
+            "benches/db/cgroup.rs": ["bench_server"],
+            ".ci/watchdog/watchdog.py": ["test_slow", "test_lsm", "cluster_long", "sim"],
+        }
+        for path, names in cases.items():
+            with self.subTest(path):
+                self.assertEqual([name for name in names if any(path in it for it in BY_NAME[name].inputs)], names)
 
     def test_a_failure_removes_an_earlier_pass(self) -> None:
         self.run_steps("sim", "targets")
@@ -150,17 +166,19 @@ class Recording(unittest.TestCase):
             self.release.report()
         self.assertNotIn("passed on", output.getvalue())
 
-    def test_missing_packages_are_built_despite_a_pass(self) -> None:
+    def test_missing_packages_are_due_despite_a_pass(self) -> None:
         self.run_steps("packages")
-        self.assertFalse(self.release.must_run(PACKAGES))
+        self.assertEqual(self.passed(), {"packages"})
         (self.release.packaged / "commit").unlink()
-        self.assertTrue(self.release.must_run(PACKAGES))
+        self.assertEqual(self.passed(), set())
 
-    def test_outdated_packages_are_built_despite_a_pass_in_another_checkout(self) -> None:
+    def test_outdated_packages_are_due_despite_a_pass_in_another_checkout(self) -> None:
         self.run_steps("packages")
         self.commit("CHANGELOG.md")
         self.release.record.set("packages", Pass(self.release.repository.head(), 1))
-        self.assertTrue(self.release.must_run(PACKAGES))
+        with redirect_stdout(StringIO()) as output:
+            self.release.report()
+        self.assertRegex(output.getvalue(), "packages +due: this checkout's packages are")
 
     def test_a_step_inherits_the_lock_but_no_overrides(self) -> None:
         seen = self.release.packaged / "seen"
