@@ -125,7 +125,8 @@ class Release:
     def has_packages(self, inputs: tuple[Paths, ...] = (PROGRAMS, PACKAGING)) -> bool:
         """The record cannot tell, because it is shared with other checkouts."""
         stamp = self.packaged / "commit"
-        return stamp.exists() and not self.repository.changes(stamp.read_text(), inputs)
+        exists = all(path.exists() for path in (stamp, self.packaged / "packages", self.packaged / "bin"))
+        return exists and not self.repository.changes(stamp.read_text(), inputs)
 
     def report(self) -> None:
         passes = self.record.read()

@@ -38,7 +38,10 @@ class Recording(unittest.TestCase):
         self.commit(".ci/release/passed.txt", "server/src/lib.rs", "mvcc/src/lib.rs")
         (self.root / ".ci/release/passed.txt").write_text("")
 
-    def execute(self, step: Step, _: Path) -> bool:
+    def execute(self, step: Step, packaged: Path) -> bool:
+        if step == PACKAGES:
+            for name in ("packages", "bin"):
+                (packaged / name).mkdir(exist_ok=True)
         self.executed.append(step.name)
         self.meanwhile()
         return step.name not in self.failing
@@ -167,10 +170,12 @@ class Recording(unittest.TestCase):
         self.assertNotIn("passed on", output.getvalue())
 
     def test_missing_packages_are_due_despite_a_pass(self) -> None:
-        self.run_steps("packages")
-        self.assertEqual(self.passed(), {"packages"})
-        (self.release.packaged / "commit").unlink()
-        self.assertEqual(self.passed(), set())
+        for name in ("commit", "packages", "bin"):
+            with self.subTest(name):
+                self.run_steps("packages")
+                self.assertEqual(self.passed(), {"packages"})
+                (self.release.packaged / name).rename(self.release.packaged / f"moved-{name}")
+                self.assertEqual(self.passed(), set())
 
     def test_outdated_packages_are_due_despite_a_pass_in_another_checkout(self) -> None:
         self.run_steps("packages")

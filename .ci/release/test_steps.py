@@ -1,0 +1,54 @@
+"""Tests that a step of `.ci/run` sees nothing that another run left behind. Its programs are stubs."""
+
+import os
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+from release import ROOT
+
+
+class Isolation(unittest.TestCase):
+    def setUp(self) -> None:
+        self.root = Path(self.enterContext(tempfile.TemporaryDirectory()))
+        self.stub(".ci/install", 'echo "${VARVE_ETCD37:-default}" >> seen')
+        shutil.copy(ROOT / ".ci/run", self.root / ".ci/run")
+        for program in ("stubs/cargo", ".ci/watchdog/watchdog.py", "target/debug/varve", "target/debug/varveutl"):
+            self.stub(program, "")
+        self.write("target/ci-tools/env", "export VARVE_ETCD37=earlier\n")
+
+    def write(self, name: str, text: str) -> Path:
+        path = self.root / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+        return path
+
+    def stub(self, name: str, script: str) -> None:
+        self.write(name, f"#!/bin/sh\n{script}\n").chmod(0o755)
+
+    def passes(self, step: str, **variables: str) -> bool:
+        environment = {"PATH": f"{self.root}/stubs:{os.environ['PATH']}", **variables}
+        return subprocess.run([self.root / ".ci/run", step], env=environment, capture_output=True, check=False).returncode == 0
+
+    def test_only_the_caller_overrides_a_prerequisite(self) -> None:
+        self.write("target/ci-tools/test.log", "test services::limits::concurrency::archive::hash_exchange::stop::restore::\n")
+        self.assertTrue(self.passes("test_lsm"))
+        self.assertTrue(self.passes("test_lsm", VARVE_ETCD37="mine"))
+        self.assertEqual((self.root / "seen").read_text().split(), ["default", "default", "mine", "mine"])
+
+    def test_a_regular_step_leaves_the_binaries_of_a_release_step_alone(self) -> None:
+        self.stub("target/debug/varve-drill", '[ -z "$VARVE_PACKAGED" ] || echo "$2" > server')
+        for name in ("varve", "varveutl"):
+            self.write(f"packaged/bin/{name}", "packaged")
+        self.write("dev/drill/remedies/restore_1.json", "")
+        self.passes("drill_remedies", VARVE_PACKAGED=str(self.root / "packaged"))
+        self.assertTrue(self.passes("drill"))
+        self.assertEqual(Path((self.root / "server").read_text().strip()).read_text(), "packaged")
+
+    def test_a_remedy_must_be_in_the_log_of_this_run(self) -> None:
+        self.write("dev/drill/remedies/restore_1.json", "")
+        self.stub("target/debug/varve-drill", 'mkdir -p "$4/$$" && echo "remedy: $REMEDY" > "$4/$$/drill.log"')
+        self.assertTrue(self.passes("drill_remedies", REMEDY="restore"))
+        self.assertFalse(self.passes("drill_remedies", REMEDY="none"))
