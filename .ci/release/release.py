@@ -125,8 +125,11 @@ class Release:
     def has_packages(self, inputs: tuple[Paths, ...] = (PROGRAMS, PACKAGING)) -> bool:
         """The record cannot tell, because it is shared with other checkouts."""
         stamp = self.packaged / "commit"
-        exists = all(path.exists() for path in (stamp, self.packaged / "packages", self.packaged / "bin"))
-        return exists and not self.repository.changes(stamp.read_text(), inputs)
+        sums = self.packaged / "packages/SHA256SUMS"
+        if not all(path.exists() for path in (stamp, sums, self.packaged / "bin")):
+            return False
+        is_intact = subprocess.call(["sha256sum", "--check", "--status", sums], cwd=sums.parent) == 0
+        return is_intact and not self.repository.changes(stamp.read_text(), inputs)
 
     def report(self) -> None:
         passes = self.record.read()

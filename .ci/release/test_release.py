@@ -40,8 +40,8 @@ class Recording(unittest.TestCase):
 
     def execute(self, step: Step, packaged: Path) -> bool:
         if step == PACKAGES:
-            for name in ("packages", "bin"):
-                (packaged / name).mkdir(exist_ok=True)
+            subprocess.run("mkdir -p bin packages; cd packages; echo > varve.deb; sha256sum varve.deb > SHA256SUMS",
+                           shell=True, cwd=packaged, check=True)
         self.executed.append(step.name)
         self.meanwhile()
         return step.name not in self.failing
@@ -170,11 +170,11 @@ class Recording(unittest.TestCase):
         self.assertNotIn("passed on", output.getvalue())
 
     def test_missing_packages_are_due_despite_a_pass(self) -> None:
-        for name in ("commit", "packages", "bin"):
+        for name in ("commit", "packages", "packages/varve.deb", "bin"):
             with self.subTest(name):
                 self.run_steps("packages")
                 self.assertEqual(self.passed(), {"packages"})
-                (self.release.packaged / name).rename(self.release.packaged / f"moved-{name}")
+                (self.release.packaged / name).rename(self.release.packaged / f"moved-{Path(name).name}")
                 self.assertEqual(self.passed(), set())
 
     def test_outdated_packages_are_due_despite_a_pass_in_another_checkout(self) -> None:

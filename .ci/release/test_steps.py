@@ -1,11 +1,14 @@
 """Tests that a step of `.ci/run` sees nothing that another run left behind. Its programs are stubs."""
 
 import os
+import runpy
 import shutil
 import subprocess
 import tempfile
 import unittest
+from argparse import Namespace
 from pathlib import Path
+from unittest import mock
 
 from release import ROOT
 
@@ -38,14 +41,26 @@ class Isolation(unittest.TestCase):
         self.assertTrue(self.passes("test_lsm", VARVE_ETCD37="mine"))
         self.assertEqual((self.root / "seen").read_text().split(), ["default", "default", "mine", "mine"])
 
-    def test_a_regular_step_leaves_the_binaries_of_a_release_step_alone(self) -> None:
-        self.stub("target/debug/varve-drill", '[ -z "$VARVE_PACKAGED" ] || echo "$2" > server')
+    def test_a_concurrent_run_leaves_the_binaries_of_a_release_alone(self) -> None:
+        meanwhile = 'VARVE_PACKAGED= timeout 60 .ci/run drill && grep packaged "$2"'
+        self.stub("target/debug/varve-drill", f'[ -z "$VARVE_PACKAGED" ] || {{ {meanwhile}; }}')
         for name in ("varve", "varveutl"):
             self.write(f"packaged/bin/{name}", "packaged")
-        self.write("dev/drill/remedies/restore_1.json", "")
-        self.passes("drill_remedies", VARVE_PACKAGED=str(self.root / "packaged"))
-        self.assertTrue(self.passes("drill"))
-        self.assertEqual(Path((self.root / "server").read_text().strip()).read_text(), "packaged")
+        self.assertTrue(self.passes("drill", VARVE_PACKAGED=str(self.root / "packaged")))
+        self.assertEqual(list(self.root.glob("target/ci-tools/bin-*")), [])
+
+    def test_concurrent_runs_of_etcds_suite_start_their_own_servers(self) -> None:
+        suite = runpy.run_path(str(ROOT / ".ci/suite"))["Suite"]
+        options = {"work": self.root, "release": "v3.6.0", "proxy": False, "last_release": ""}
+        (self.root / "v3.6.0/bin").mkdir(parents=True)
+        runs = {}
+        with mock.patch.dict(suite.__init__.__globals__, build=mock.Mock(), namespaces=mock.Mock()):
+            for name in ("packaged", "debug"):
+                self.stub(name, f"echo {name}")
+                runs[name] = suite(Namespace(server=self.root / name, **options))
+        for name, run in runs.items():
+            etcd = Path(run.flags[0].removeprefix("--bin-dir="), "etcd")
+            self.assertEqual(subprocess.check_output([etcd], text=True).strip(), name)
 
     def test_a_remedy_must_be_in_the_log_of_this_run(self) -> None:
         self.write("dev/drill/remedies/restore_1.json", "")
