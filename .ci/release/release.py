@@ -3,6 +3,7 @@
 
 import argparse
 import fcntl
+import hashlib
 import os
 import subprocess
 import sys
@@ -22,6 +23,8 @@ OVERRIDES = (
     *("CARGO_BUILD_", "CARGO_ENCODED_", "CARGO_PROFILE_", "CARGO_TARGET_"),
 )
 ALLOWED = ("VARVE_GOLDEN", "VARVE_GLIBC_LICENSES", "VARVE_BENCH_DIR", "CARGO_BUILD_JOBS", "CARGO_TARGET_DIR")
+# What the `packages` step writes, and other steps test.
+OUTPUTS = ("packages", "bin", "image", "etcd-image")
 
 
 def summarize(paths: list[str]) -> str:
@@ -73,7 +76,7 @@ class Release:
             return f"changed since {passed.commit}: {summarize(changes)}"
         # A release ends with its packages, even if they were first built in another checkout.
         if step == PACKAGES and not self.has_packages(PACKAGES.inputs):
-            return "this checkout's packages are missing or outdated"
+            return "this checkout's packages are missing, changed or outdated"
         return None
 
     def unfinished_marker(self, step: Step) -> Path:
@@ -110,6 +113,8 @@ class Release:
             return False
         if changes := self.repository.changes(commit, step.inputs) or self.repository.touched(began_ns, step.inputs):
             return refuse(step, f"not recorded, because of changes while it ran: {summarize(changes)}")
+        if step.runs_packages and not self.has_packages():
+            return refuse(step, "not recorded, because the packages changed while it ran")
         self.record.set(step.name, Pass(commit, (time.time_ns() - began_ns) // 10**9))
         self.unfinished_marker(step).unlink()
         return True
@@ -119,17 +124,22 @@ class Release:
         stamp.unlink(missing_ok=True)
         has_passed = self.execute_and_record(PACKAGES)
         if has_passed:
+            (self.packaged / "digest").write_text(self.digest())
             stamp.write_text(self.record.read()[PACKAGES.name].commit)
         return has_passed
 
     def has_packages(self, inputs: tuple[Paths, ...] = (PROGRAMS, PACKAGING)) -> bool:
         """The record cannot tell, because it is shared with other checkouts."""
-        stamp = self.packaged / "commit"
-        sums = self.packaged / "packages/SHA256SUMS"
-        if not all(path.exists() for path in (stamp, sums, self.packaged / "bin")):
-            return False
-        is_intact = subprocess.call(["sha256sum", "--check", "--status", sums], cwd=sums.parent) == 0
+        stamp, digest = self.packaged / "commit", self.packaged / "digest"
+        is_intact = stamp.exists() and digest.exists() and digest.read_text() == self.digest()
         return is_intact and not self.repository.changes(stamp.read_text(), inputs)
+
+    def digest(self) -> str:
+        """A checksum of the names and contents of the files in `OUTPUTS`."""
+        total = hashlib.sha256()
+        for path in sorted(path for name in OUTPUTS for path in (self.packaged / name).rglob("*") if path.is_file()):
+            total.update(bytes(path.relative_to(self.packaged)) + hashlib.sha256(path.read_bytes()).digest())
+        return total.hexdigest()
 
     def report(self) -> None:
         passes = self.record.read()

@@ -40,8 +40,9 @@ class Recording(unittest.TestCase):
 
     def execute(self, step: Step, packaged: Path) -> bool:
         if step == PACKAGES:
-            subprocess.run("mkdir -p bin packages; cd packages; echo > varve.deb; sha256sum varve.deb > SHA256SUMS",
-                           shell=True, cwd=packaged, check=True)
+            for name in ("packages", "bin", "image", "etcd-image"):
+                (packaged / name).mkdir(exist_ok=True)
+                (packaged / name / "varve").write_text("release")
         self.executed.append(step.name)
         self.meanwhile()
         return step.name not in self.failing
@@ -170,12 +171,18 @@ class Recording(unittest.TestCase):
         self.assertNotIn("passed on", output.getvalue())
 
     def test_missing_packages_are_due_despite_a_pass(self) -> None:
-        for name in ("commit", "packages", "packages/varve.deb", "bin"):
+        for name in ("commit", "packages", "bin/varve", "image", "etcd-image"):
             with self.subTest(name):
                 self.run_steps("packages")
                 self.assertEqual(self.passed(), {"packages"})
                 (self.release.packaged / name).rename(self.release.packaged / f"moved-{Path(name).name}")
                 self.assertEqual(self.passed(), set())
+
+    def test_a_step_whose_binaries_were_replaced_is_not_recorded(self) -> None:
+        self.run_steps("packages")
+        self.meanwhile = lambda: (self.release.packaged / "bin/varve").write_text("a debug")
+        self.run_steps("upgrade")
+        self.assertEqual((self.executed, self.passed()), (["packages", "upgrade"], set()))
 
     def test_outdated_packages_are_due_despite_a_pass_in_another_checkout(self) -> None:
         self.run_steps("packages")
