@@ -62,6 +62,21 @@ class Isolation(unittest.TestCase):
             etcd = Path(run.flags[0].removeprefix("--bin-dir="), "etcd")
             self.assertEqual(subprocess.check_output([etcd], text=True).strip(), name)
 
+    def test_etcds_suite_needs_a_pass_and_a_clean_exit(self) -> None:
+        main = runpy.run_path(str(ROOT / ".ci/suite"))["main"]
+        stubs = {"build": lambda *_: self.root, "namespaces": list, "known_failures": dict}
+        self.enterContext(mock.patch.dict(main.__globals__, stubs))
+        self.enterContext(mock.patch("sys.argv", ["suite", f"--work={self.root}", "--release=v3.6.0", "TestA"]))
+        self.enterContext(mock.patch.dict(os.environ, PATH=f"{self.root}/stubs:{os.environ['PATH']}"))
+        self.stub("stubs/ip", "")
+        for state, status, expected in (("PASS", 0, 0), ("PASS", 1, 1), ("SKIP", 0, 1), ("FAIL", 1, 1)):
+            with self.subTest(state=state, status=status), self.assertRaises(SystemExit) as stopped:
+                self.stub("v3.6.0/common.test", f"echo '--- {state}: TestA (0s)'; exit {status}")
+                main()
+            self.assertEqual(stopped.exception.code, expected, (state, status))
+        # Only failed runs keep their logs.
+        self.assertEqual(len(list(self.root.glob("v3.6.0/run-*"))), 3)
+
     def test_a_remedy_must_be_in_the_log_of_this_run(self) -> None:
         self.write("dev/drill/remedies/restore_1.json", "")
         self.stub("target/debug/varve-drill", 'mkdir -p "$4/$$" && echo "remedy: $REMEDY" > "$4/$$/drill.log"')
