@@ -104,6 +104,7 @@ class Release:
     def execute_and_record(self, step: Step) -> bool:
         # A pass would otherwise be recorded for a commit that was not tested.
         commit, began_ns = self.repository.head(), time.time_ns()
+        tested = self.digest() if step.runs_packages else None
         if changes := self.repository.changes(commit, step.inputs):
             return refuse(step, f"not run, because of uncommitted changes: {summarize(changes)}")
         # A failure or an interruption outweighs an earlier pass.
@@ -113,7 +114,7 @@ class Release:
             return False
         if changes := self.repository.changes(commit, step.inputs) or self.repository.touched(began_ns, step.inputs):
             return refuse(step, f"not recorded, because of changes while it ran: {summarize(changes)}")
-        if step.runs_packages and not self.has_packages():
+        if step.runs_packages and self.digest() != tested:
             return refuse(step, "not recorded, because the packages changed while it ran")
         self.record.set(step.name, Pass(commit, (time.time_ns() - began_ns) // 10**9))
         self.unfinished_marker(step).unlink()

@@ -184,6 +184,12 @@ class Recording(unittest.TestCase):
         self.run_steps("upgrade")
         self.assertEqual((self.executed, self.passed()), (["packages", "upgrade"], set()))
 
+    def test_an_edit_to_the_packaging_does_not_discard_a_running_drill(self) -> None:
+        self.run_steps("packages")
+        self.meanwhile = lambda: self.write("packaging/helm/varve/values.yaml")
+        self.run_steps("drill_long")
+        self.assertEqual(self.passed(), {"drill_long"})
+
     def test_outdated_packages_are_due_despite_a_pass_in_another_checkout(self) -> None:
         self.run_steps("packages")
         self.commit("CHANGELOG.md")
