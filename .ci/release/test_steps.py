@@ -62,20 +62,35 @@ class Isolation(unittest.TestCase):
             etcd = Path(run.flags[0].removeprefix("--bin-dir="), "etcd")
             self.assertEqual(subprocess.check_output([etcd], text=True).strip(), name)
 
-    def test_etcds_suite_needs_a_pass_and_a_clean_exit(self) -> None:
+    def suite_status(self, first: str, second: str) -> object:
+        """Runs `.ci/suite` on TestB, which passes, and on TestA, whose two attempts are these commands."""
         main = runpy.run_path(str(ROOT / ".ci/suite"))["main"]
-        stubs = {"build": lambda *_: self.root, "namespaces": list, "known_failures": dict}
-        self.enterContext(mock.patch.dict(main.__globals__, stubs))
-        self.enterContext(mock.patch("sys.argv", ["suite", f"--work={self.root}", "--release=v3.6.0", "TestA"]))
-        self.enterContext(mock.patch.dict(os.environ, PATH=f"{self.root}/stubs:{os.environ['PATH']}"))
         self.stub("stubs/ip", "")
-        for state, status, expected in (("PASS", 0, 0), ("PASS", 1, 1), ("SKIP", 0, 1), ("FAIL", 1, 1)):
-            with self.subTest(state=state, status=status), self.assertRaises(SystemExit) as stopped:
-                self.stub("v3.6.0/common.test", f"echo '--- {state}: TestA (0s)'; exit {status}")
-                main()
-            self.assertEqual(stopped.exception.code, expected, (state, status))
-        # Only failed runs keep their logs.
-        self.assertEqual(len(list(self.root.glob("v3.6.0/run-*"))), 3)
+        self.stub("v3.6.0/common.test", f"""result() {{ echo "--- $1: Test$2 (0s)"; }}
+            case $* in *TestB*) result "$B" B; exit ;; esac
+            if rm tried; then {second}; else touch tried; {first}; fi""")
+        (self.root / "tried").unlink(missing_ok=True)
+        with (
+            mock.patch.dict(main.__globals__, build=lambda *_: self.root, namespaces=list, known_failures=dict),
+            mock.patch("sys.argv", ["suite", f"--work={self.root}", "--release=v3.6.0", "TestA", "TestB"]),
+            mock.patch.dict(os.environ, PATH=f"{self.root}/stubs:{os.environ['PATH']}", B=os.environ.get("B", "PASS")),
+            self.assertRaises(SystemExit) as stopped,
+        ):
+            main()
+        return stopped.exception.code
+
+    def test_etcds_suite_needs_a_pass_and_a_clean_exit(self) -> None:
+        self.assertEqual(self.suite_status("result PASS A", "exit 1"), 0)
+        self.assertEqual(list(self.root.glob("v3.6.0/run-*")), [])
+        self.assertEqual(self.suite_status("result PASS A; exit 1", "result PASS A; exit 1"), 1)
+        self.assertEqual(self.suite_status("result FAIL A", "result SKIP A"), 1)
+        with mock.patch.dict(os.environ, B="SKIP"):
+            self.assertEqual(self.suite_status("result SKIP A", "exit 1"), 1)
+
+    def test_etcds_suite_keeps_the_log_of_a_failed_attempt(self) -> None:
+        self.assertEqual(self.suite_status("result FAIL A", "result PASS A"), 0)
+        [log] = self.root.glob("v3.6.0/run-*/TestA.log")
+        self.assertIn("--- FAIL: TestA", log.read_text())
 
     def test_a_remedy_must_be_in_the_log_of_this_run(self) -> None:
         self.write("dev/drill/remedies/restore_1.json", "")
