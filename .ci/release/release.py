@@ -107,6 +107,8 @@ class Release:
         tested = self.digest() if step.runs_packages else None
         if changes := self.repository.changes(commit, step.inputs):
             return refuse(step, f"not run, because of uncommitted changes: {summarize(changes)}")
+        if step.runs_packages and not self.has_packages():
+            return refuse(step, "not run, because the packages are no longer current")
         # A failure or an interruption outweighs an earlier pass.
         self.unfinished_marker(step).touch()
         self.record.set(step.name, None)

@@ -190,6 +190,12 @@ class Recording(unittest.TestCase):
         self.run_steps("drill_long")
         self.assertEqual(self.passed(), {"drill_long"})
 
+    def test_a_commit_after_the_build_is_not_recorded_as_tested(self) -> None:
+        self.run_steps("packages")
+        self.commit("server/src/lib.rs")
+        self.assertFalse(self.release.execute_and_record(BY_NAME["drill_long"]))
+        self.assertEqual(self.executed, ["packages"])
+
     def test_outdated_packages_are_due_despite_a_pass_in_another_checkout(self) -> None:
         self.run_steps("packages")
         self.commit("CHANGELOG.md")
