@@ -7,4 +7,5 @@ pub(crate) mod client;
 pub(crate) mod cluster_api;
 pub(crate) mod links;
 pub(crate) mod routes;
+pub(crate) mod tickets;
 pub(crate) mod urls;

@@ -166,6 +166,7 @@ pub(crate) fn start<'a>(
     let (tls, timings, client) = peer_access(config)?;
     let mut network = HttpNetwork::new(&repair, client, runtime, meanwhile);
     network.callers = callers.clone();
+    network.client.tickets = callers.tickets.clone();
     Archiving::prepare(config)?;
     repair.resume()?;
     let mut enrollment = Enrollment::default();

@@ -122,7 +122,8 @@ async fn fetch_remaining(core: &Core, (id, term): (u64, u64)) -> Option<Vec<(i64
         term,
         index: core.raft_status().applied_index,
     };
-    let request = routes::request(routes::LEASES, core.header().cluster_id, &body);
+    let mut request = routes::request(routes::LEASES, core.header().cluster_id, &body);
+    let _ticket = core.peer_client().tickets.attach(&mut request);
     let leases: Vec<(i64, u64)> = core
         .peer_client()
         .call_member(&member, request, core.config().request_timeout())

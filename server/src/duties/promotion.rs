@@ -87,11 +87,12 @@ async fn request(core: &Core) -> Result<(), String> {
         .wait_leader()
         .await
         .map_err(|error| error.to_string())?;
-    let request = routes::request(
+    let mut request = routes::request(
         routes::PROMOTE,
         core.header().cluster_id,
         &MemberRequest { id },
     );
+    let _ticket = core.peer_client().tickets.attach(&mut request);
     match core
         .peer_client()
         .call_member(&leader, request, core.config().request_timeout())

@@ -2,6 +2,7 @@
 //!
 //! Called by the connection tasks (tokio). Paths, bodies, status codes and headers are etcd's, of
 //! `server/etcdserver/api/etcdhttp/peer.go`; Go ends every textual error with a line end.
+mod caller;
 mod handlers;
 mod listener;
 mod varve;
@@ -68,6 +69,16 @@ impl HttpHandler for NothingYet {
         request: Request<HttpBody>,
         _: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
+        // A later request on this connection would get an outdated response.
+        let close = HeaderValue::from_static("close");
+        if request.uri().path() == routes::VOUCH {
+            return Box::pin(async move {
+                let response = varve::vouch(&self.callers.tickets, request).await;
+                let mut response = response.unwrap_or_else(|rejection| rejection);
+                response.headers_mut().insert(header::CONNECTION, close);
+                response
+            });
+        }
         let mut answer = text(StatusCode::SERVICE_UNAVAILABLE, routes::IS_STARTING);
         let header = match self.early {
             Early::Unknown => None,
@@ -81,8 +92,6 @@ impl HttpHandler for NothingYet {
         if let Some((name, value)) = header {
             answer.headers_mut().insert(name, value);
         }
-        // A later request on this connection would get an outdated response.
-        let close = HeaderValue::from_static("close");
         answer.headers_mut().insert(header::CONNECTION, close);
         Box::pin(async move {
             let (head, body) = request.into_parts();
@@ -134,7 +143,7 @@ impl PeerHttp {
         }
     }
 
-    async fn respond(&self, request: Request<HttpBody>) -> Response<HttpBody> {
+    async fn respond(&self, request: Request<HttpBody>, peer: Peer) -> Response<HttpBody> {
         let path = request.uri().path().to_owned();
         match path.as_str() {
             "/members" => self.members(request.method()),
@@ -143,7 +152,7 @@ impl PeerHttp {
             "/leases" | "/leases/internal" => self.lease(request).await,
             "/downgrade/enabled" => self.downgrade_enabled(request.method()).await,
             _ if path.starts_with(routes::PREFIX) => self
-                .varve(&path, request)
+                .varve(&path, request, &peer)
                 .await
                 .unwrap_or_else(|rejection| rejection),
             _ => match path.strip_prefix("/members/promote/") {
@@ -231,6 +240,6 @@ impl HttpHandler for PeerHttp {
             let remote = peer.address.map(|address| address.ip());
             return Box::pin(peers.handle(request, remote));
         }
-        Box::pin(self.respond(request))
+        Box::pin(self.respond(request, peer))
     }
 }

@@ -390,7 +390,7 @@ impl Core {
     async fn hand_over_leases(&self, term: u64) {
         if self.config().automation.lease_handover && self.store().lessor().counts().leases > 0 {
             let taken = self.handover().taken(term);
-            let _gave_up = tokio::time::timeout(self.config().election_timeout / 2, taken).await;
+            let _gave_up = tokio::time::timeout(self.config().election_timeout, taken).await;
         }
     }
 

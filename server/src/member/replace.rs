@@ -16,9 +16,10 @@ use varve_proto::raftpb::ConfChangeType;
 use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
 
 use crate::member::core::Core;
-use crate::member::remote;
 use crate::observe::metrics::Action;
-use crate::peers::routes::{self, Early, RejoinRequest, RejoinResponse};
+use crate::peers::routes::{self, Claim, Early, RejoinRequest, RejoinResponse};
+use crate::peers::tickets::Proof;
+use crate::peers::urls::same_urls;
 
 /// How long to wait for a quorum before responding from local state.
 const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,6 +27,9 @@ const QUORUM_TIMEOUT: Duration = Duration::from_secs(2);
 const HOLD_TIMEOUTS: u32 = 120;
 /// The low bits of a replacement's ID are a checksum of the others.
 const TAG_BITS: u32 = 24;
+const NOT_REACHED: &str = "this process is not reachable at its advertised peer URLs; if it is a copy of a member, stop it";
+const NO_TICKET: &str =
+    "this member runs Varve 0.5 or older, which cannot prove that it sent the request; upgrade it";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
@@ -82,23 +86,33 @@ pub(crate) fn placeholder(peer_urls: &[String]) -> String {
     format!("unix://rejoin-{:x}:0", member_id(peer_urls, "", None))
 }
 
+/// The member that the request refers to.
+fn listed<'a>(cluster: &'a Cluster, request: &RejoinRequest) -> Option<&'a Member> {
+    let is_named = |url: &String| request.peer_urls.contains(url) || request.aliases.contains(url);
+    cluster
+        .members()
+        .find(|member| member.peer_urls.iter().any(is_named))
+}
+
+/// Where the cluster expects the requester. A placeholder stands for the URLs of a request that was accepted earlier.
+fn registered_urls(cluster: &Cluster, request: &RejoinRequest) -> Vec<String> {
+    match next_step(cluster, request) {
+        Step::SetUrls(_) => request.peer_urls.clone(),
+        _ => listed(cluster, request).map_or_default(|member| member.peer_urls.clone()),
+    }
+}
+
 pub(crate) fn next_step(cluster: &Cluster, request: &RejoinRequest) -> Step {
     let placeholder = placeholder(&request.peer_urls);
     let staged = cluster
         .members()
         .find(|member| member.peer_urls.contains(&placeholder));
-    let listed = cluster.members().find(|member| {
-        member
-            .peer_urls
-            .iter()
-            .any(|url| request.peer_urls.contains(url) || request.aliases.contains(url))
-    });
     let may_have_acknowledged = |member: &Member| {
         !member.client_urls.is_empty()
             || request.lost_id == Some(member.id)
             || request.had_log && !is_replacement(member.id)
     };
-    match (listed, staged) {
+    match (listed(cluster, request), staged) {
         (None, None) => Step::NotListed,
         (None, Some(staged)) => Step::SetUrls(staged.id),
         (Some(old), None) if may_have_acknowledged(old) => Step::AddLearner {
@@ -311,24 +325,41 @@ impl Core {
         matches!(read.await, Ok(Ok(())))
     }
 
-    /// Whether the requester is the process at its peer URLs. A clone at another address has the same flags and IDs, and
-    /// would replace the intact member as soon as that restarts.
-    async fn reaches_requester(&self, request: &RejoinRequest) -> bool {
-        let probes = request.peer_urls.iter().map(async |url| {
-            let response = self
-                .peer_client()
-                .get(url, "/members", self.config().request_timeout());
-            let found = Early::of(&response.await.ok()?)?;
-            request
-                .early
-                .is_none_or(|early| early == found)
-                .then_some(())
-        });
-        remote::first(probes.collect::<Vec<_>>()).await.is_some()
+    /// Checks that the requester is the process at the registered URLs of the member that it would replace. The
+    /// replacement gets the database, and the request can name any URLs. Besides, a clone at another address has the
+    /// same flags and IDs, and would replace the intact member as soon as that restarts.
+    async fn check_requester(
+        &self,
+        request: &RejoinRequest,
+        claim: &Claim,
+        is_certified: bool,
+    ) -> Result<(), &'static str> {
+        let urls = registered_urls(&self.cluster().read(), request);
+        let (cluster_id, timeout) = (self.header().cluster_id, self.config().request_timeout());
+        let proof = self.peer_client().verify(&urls, cluster_id, claim, timeout);
+        match proof.await {
+            Proof::Vouched => Ok(()),
+            Proof::OlderStarting(found) if request.early.is_none_or(|early| early == found) => {
+                // Without a ticket, the process itself must report the loss, and the data must go to the same URLs.
+                let has_lost_wal = matches!(found, Early::NoData | Early::HasRun(_));
+                if is_certified || has_lost_wal && same_urls(&urls, &request.peer_urls).await {
+                    Ok(())
+                } else {
+                    Err(NO_TICKET)
+                }
+            }
+            _ => Err(NOT_REACHED),
+        }
     }
 
-    pub(crate) async fn rejoin(&self, request: &RejoinRequest) -> RejoinResponse {
-        let is_reached = self.reaches_requester(request).await;
+    /// `is_certified` is whether the requester has presented a certificate that only a member has.
+    pub(crate) async fn rejoin(
+        &self,
+        request: &RejoinRequest,
+        claim: &Claim,
+        is_certified: bool,
+    ) -> RejoinResponse {
+        let requester = self.check_requester(request, claim, is_certified).await;
         let host = RunningHost::new(self).await;
         let has_quorum = self.has_quorum().await;
         loop {
@@ -342,8 +373,8 @@ impl Core {
             if !valid.is_ok_and(|urls| urls == request.peer_urls) {
                 return RejoinResponse::Wait("not every member can parse these peer URLs; check --initial-advertise-peer-urls".to_owned());
             }
-            if !is_reached {
-                return RejoinResponse::Wait("this process is not reachable at its advertised peer URLs; if it is a copy of a member, stop it".to_owned());
+            if let Err(reason) = requester {
+                return RejoinResponse::Wait(reason.to_owned());
             }
             for (kind, id, context) in changes {
                 tracing::warn!(peer_urls = request.peer_urls.join(","), change = kind.as_str_name(), member_id = %format_args!("{id:x}"), "replacing a member that lost its WAL");

@@ -11,6 +11,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
 
 use super::routes::{CLUSTER_ID, PEER_URLS};
+use super::tickets::Tickets;
 use crate::config::Url;
 
 /// A request can name any URLs and any sender.
@@ -33,12 +34,16 @@ pub(crate) struct Heard {
 
 /// Shared by the peer listeners and the startup. It records nothing until [`listen`](Self::listen) names a cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Callers(Arc<Mutex<Option<Heard>>>);
+pub(crate) struct Callers {
+    heard: Arc<Mutex<Option<Heard>>>,
+    /// Those of the startup's requests, whose recipients call back.
+    pub(crate) tickets: Tickets,
+}
 
 impl Callers {
     /// Returns the callers from this cluster since the first call with its ID.
     pub(crate) fn listen(&self, cluster_id: u64) -> Heard {
-        let mut heard = self.0.lock();
+        let mut heard = self.heard.lock();
         heard.take_if(|heard| heard.cluster_id != cluster_id);
         let none = Heard {
             cluster_id,
@@ -51,7 +56,7 @@ impl Callers {
     pub(crate) fn record(&self, headers: &HeaderMap, body: &[u8]) {
         let header = |name| headers.get(name)?.to_str().ok();
         let cluster_id = header(CLUSTER_ID).and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        if let Some(heard) = &mut *self.0.lock()
+        if let Some(heard) = &mut *self.heard.lock()
             && cluster_id == Some(heard.cluster_id)
         {
             let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());

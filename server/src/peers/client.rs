@@ -11,6 +11,8 @@ use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
 use varve_raftnode::PeerError as TransportError;
 
+use super::tickets::Tickets;
+
 /// The pause between the probes of a peer that has not responded to a request yet, and the timeout of each.
 const PROBE_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) const PROBE_PATH: &str = "/raft/probing";
@@ -145,12 +147,15 @@ async fn while_responsive<T, E, P: Future<Output = Result<(), E>>>(
 #[derive(Clone, Debug)]
 pub(crate) struct PeerClient {
     inner: Arc<dyn PeerTransport>,
+    /// The peer listeners vouch for these.
+    pub(crate) tickets: Tickets,
 }
 
 impl PeerClient {
     pub(crate) fn new(inner: impl PeerTransport + 'static) -> Self {
         Self {
             inner: Arc::new(inner),
+            tickets: Tickets::default(),
         }
     }
 

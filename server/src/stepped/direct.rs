@@ -18,7 +18,8 @@ use varve_state::StartError;
 use super::executor::Executor;
 use super::network::{Content, Outbox, collect, respond, respond_early};
 use super::{Call, Member, Reply, poll};
-use crate::listen::peer_http::export_response;
+use crate::listen::peer_http::{NothingYet, export_response};
+use crate::peers::callers::Callers;
 use crate::peers::client::PeerClient;
 use crate::peers::cluster_api::{CallError, ClusterApi};
 use crate::peers::routes::{self, Early};
@@ -83,7 +84,8 @@ pub(super) fn network<'a>(
 ) -> Result<HttpNetwork<'a>, StartError> {
     let (outbox, executor, peers) = (Outbox::default(), Executor::new(0)?, RefCell::new(peers));
     let client = PeerClient::new(outbox.clone());
-    let own_urls = repair.own_urls();
+    let (own_urls, mut callers) = (repair.own_urls(), Callers::default());
+    callers.tickets = client.tickets.clone();
     let wait: Wait<'a> = Box::new(move |early, mut future| {
         let _entered = executor.enter();
         while future
@@ -103,7 +105,10 @@ pub(super) fn network<'a>(
                         request,
                         &executor,
                         &own_urls,
-                        early,
+                        NothingYet {
+                            early,
+                            callers: callers.clone(),
+                        },
                     )
                 {
                     let _canceled = message.requester.send(Some(response));
@@ -140,14 +145,14 @@ impl ClusterApi for PeerClient {
     }
 }
 
-/// The requesting process has `own_urls`, and reports `early` there.
+/// The requesting process has `own_urls`, where `starting` responds.
 fn exchange(
     peers: &mut dyn Peers,
     url: &str,
     request: Request<Bytes>,
     executor: &std::sync::Arc<Executor>,
     own_urls: &[String],
-    early: Early,
+    starting: NothingYet,
 ) -> Option<Response<Bytes>> {
     let path = request.uri().path().to_owned();
     if path == routes::SNAPSHOT
@@ -169,10 +174,11 @@ fn exchange(
         Ok(method) => member.serve_client(method, request.into_body(), send),
         Err(_) => member.serve_peer(request, send),
     }
-    // The host of a rejoin calls back, and `peers` cannot reach a process while that runs.
-    let is_reachable = |url: &&String| path == routes::REJOIN && peers.member(url).is_none();
+    // A donor and the host of a rejoin call back, and `peers` cannot reach a process while that runs.
+    let calls_back = matches!(path.as_str(), routes::REJOIN | routes::SNAPSHOT);
+    let is_reachable = |url: &&String| calls_back && peers.member(url).is_none();
     let own_url = own_urls.iter().find(is_reachable);
-    *member.outbox.starting.lock() = own_url.map(|url| (url.clone(), early));
+    *member.outbox.starting.lock() = own_url.map(|url| (url.clone(), starting));
     member.run_with(peers);
     *member.outbox.starting.lock() = None;
     let mut call: Call = Box::pin(async { Ok(is_done.await.map_err(|_| RpcError::Stopped)?) });

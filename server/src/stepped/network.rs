@@ -58,8 +58,8 @@ impl PeerMessage {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Outbox {
     messages: Arc<Mutex<Vec<PeerMessage>>>,
-    /// The URL and the report of a starting process that responds at once.
-    pub(super) starting: Arc<Mutex<Option<(String, Early)>>>,
+    /// The URL and the handler of a starting process that responds at once.
+    pub(super) starting: Arc<Mutex<Option<(String, NothingYet)>>>,
 }
 
 impl Outbox {
@@ -96,7 +96,11 @@ impl PeerTransport for Outbox {
         Box::pin(async move {
             let (requester, response) = oneshot::channel();
             match self.starting.lock().as_ref().filter(|(at, _)| at == url) {
-                Some((_, early)) => drop(requester.send(respond_early(*early, request))),
+                Some((_, handler)) => {
+                    drop(
+                        requester.send(respond(handler.clone(), request).now_or_never().flatten()),
+                    );
+                }
                 None => self.push(url, Content::Request(request), requester),
             }
             let failure = match tokio::time::timeout(timeout, response).await {

@@ -14,9 +14,10 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::to_json;
 use varve_raftnode::{PendingExport, StateExport};
-use varve_rpc::HttpBody;
+use varve_rpc::{HttpBody, Peer};
 use varve_state::apply::conf_change::has_listed;
 
+use super::caller::{Caller, unproven};
 use super::{PeerHttp, json, read_body, text, wrong_method};
 use crate::duties::comparison;
 use crate::duties::corruption::{HashAnswer, HashRequest, hash};
@@ -26,6 +27,7 @@ use crate::peers::routes::{
     self, History, HistoryRequest, LeasesRequest, LimitRequest, MemberRequest, RejoinRequest,
     SummaryRequest, VerdictRequest,
 };
+use crate::peers::tickets::{Proof, Tickets};
 use crate::runtime::spawn_blocking;
 
 const CHUNK_BYTES: u64 = 256 << 10;
@@ -61,8 +63,19 @@ async fn soon<T>(mut check: impl FnMut() -> Option<T>) -> Option<T> {
     }
 }
 
+/// The response to [`routes::VOUCH`].
+pub(super) async fn vouch(tickets: &Tickets, request: Request<HttpBody>) -> Handled {
+    let claim = parse(request).await?;
+    Ok(json(StatusCode::OK, to_json(&tickets.vouch(&claim))))
+}
+
 impl PeerHttp {
-    pub(super) async fn varve(&self, path: &str, request: Request<HttpBody>) -> Handled {
+    pub(super) async fn varve(
+        &self,
+        path: &str,
+        request: Request<HttpBody>,
+        peer: &Peer,
+    ) -> Handled {
         if request.method() != Method::POST {
             return Err(wrong_method("POST"));
         }
@@ -74,6 +87,7 @@ impl PeerHttp {
         {
             return Err(text(StatusCode::PRECONDITION_FAILED, "cluster ID mismatch"));
         }
+        let caller = Caller::of(&request, peer);
         let body = match path {
             routes::CONFIRM => {
                 let MemberRequest { id } = parse(request).await?;
@@ -96,7 +110,7 @@ impl PeerHttp {
                     hash(&self.core, revision).await.map_err(unavailable)?,
                 ))
             }
-            routes::LEASES => to_json(&self.remaining_leases(parse(request).await?).await),
+            routes::LEASES => to_json(&self.remaining_leases(&caller, parse(request).await?).await),
             routes::MAX_LEARNERS => match parse(request).await {
                 Ok(LimitRequest {
                     when_applying: true,
@@ -111,22 +125,32 @@ impl PeerHttp {
                         "the learner was not added by --auto-rejoin",
                     ));
                 }
+                // An older learner promotes itself without a ticket, so the request only does what it is about to do.
+                match self.verify(&caller, id).await {
+                    Proof::Vouched | Proof::OlderRunning => {}
+                    proof => return Err(unproven(id, proof)),
+                }
                 self.core.promote_here(id).await.map_err(unavailable)?;
                 to_json(&())
             }
-            routes::REJOIN => to_json(
-                &self
-                    .core
-                    .rejoin(&parse::<RejoinRequest>(request).await?)
-                    .await,
-            ),
+            routes::REJOIN => {
+                let request: RejoinRequest = parse(request).await?;
+                let is_certified = caller.is_certified(self.core.config());
+                to_json(
+                    &self
+                        .core
+                        .rejoin(&request, &caller.claim, is_certified)
+                        .await,
+                )
+            }
             routes::VERDICT => {
                 let VerdictRequest { index, id } = parse(request).await?;
                 // The index is read first, so that the member list is at least as new.
                 let has_applied = self.core.node().status().applied >= index;
                 to_json(&has_applied.then(|| has_listed(&self.core.cluster().read(), id)))
             }
-            routes::SNAPSHOT => return self.snapshot(parse(request).await?).await,
+            routes::SNAPSHOT => return self.snapshot(&caller, parse(request).await?).await,
+            routes::VOUCH => return vouch(&self.core.peer_client().tickets, request).await,
             _ => return Err(text(StatusCode::NOT_FOUND, "404 page not found")),
         };
         Ok(json(StatusCode::OK, body))
@@ -154,13 +178,28 @@ impl PeerHttp {
         report.map_err(unavailable)?.map_err(unavailable)
     }
 
+    /// Only the leader gets them, because a lease's ID gives access to its keys' names and to its renewal.
     async fn remaining_leases(
         &self,
+        caller: &Caller,
         LeasesRequest { term, index }: LeasesRequest,
     ) -> Vec<(i64, u128)> {
         let core = &self.core;
         if !core.node().published().transferred_leadership(term) {
             return Vec::new();
+        }
+        // This member may be stopping, so a certificate saves the round trips.
+        if !caller.is_certified(core.config()) {
+            let successor = || {
+                let leader = core.node().status().leader;
+                (leader != 0 && leader != core.member_id()).then_some(leader)
+            };
+            let Some(leader) = soon(successor).await else {
+                return Vec::new();
+            };
+            if self.verify(caller, leader).await != Proof::Vouched {
+                return Vec::new();
+            }
         }
         let leases = soon(|| {
             core.has_applied(index)
@@ -174,12 +213,17 @@ impl PeerHttp {
             .collect()
     }
 
-    async fn snapshot(&self, MemberRequest { id }: MemberRequest) -> Handled {
+    async fn snapshot(&self, caller: &Caller, MemberRequest { id }: MemberRequest) -> Handled {
         if self.core.cluster().read().member(id).is_none() {
             return Err(text(
                 StatusCode::FORBIDDEN,
                 &format!("{id:x} is not a member of this cluster"),
             ));
+        }
+        match self.verify(caller, id).await {
+            Proof::Vouched => {}
+            Proof::OlderStarting(_) if caller.is_certified(self.core.config()) => {}
+            proof => return Err(unproven(id, proof)),
         }
         let (done, exported) = oneshot::channel();
         let done = Box::new(move |export| drop(done.send(export)));

@@ -159,7 +159,8 @@ impl<'a> HttpNetwork<'a> {
         (route, timeout): (&'static str, Duration),
         body: &impl Serialize,
     ) -> Result<T, String> {
-        let request = routes::request(route, peer.cluster_id, body);
+        let mut request = routes::request(route, peer.cluster_id, body);
+        let _ticket = self.client.tickets.attach(&mut request);
         match self.block_on(self.client.call(&peer.url, request, timeout)) {
             Ok(response) => response.ok_or_else(|| "it is not a Varve member".to_owned()),
             Err(error) => Err(error.to_string()),
@@ -168,11 +169,13 @@ impl<'a> HttpNetwork<'a> {
 
     async fn receive(&self, peer: &Reached, id: u64) -> Result<Snapshot, Failure> {
         const TRUNCATED: &str = "the response is truncated";
-        let request = routes::request(routes::SNAPSHOT, peer.cluster_id, &MemberRequest { id });
+        let mut request = routes::request(routes::SNAPSHOT, peer.cluster_id, &MemberRequest { id });
+        let ticket = self.client.tickets.attach(&mut request);
         let transport = self.client.transport();
         let (headers, mut chunks) = transport
             .download(&peer.url, request, DOWNLOAD_TIMEOUT + self.scan_allowance)
             .await?;
+        drop(ticket);
         let length = |name| {
             headers
                 .get(name)
