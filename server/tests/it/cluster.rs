@@ -32,6 +32,7 @@ mod mixed;
 mod old_members;
 pub(crate) mod operator;
 mod outvoted;
+mod previous_release;
 mod processes;
 mod promotion_auth;
 #[path = "../../../raftnode/tests/it/peer/proxy.rs"]
@@ -48,6 +49,7 @@ mod slow_disk;
 mod snapshots;
 mod standby;
 mod stop;
+mod strangers;
 mod throttle;
 mod tls;
 mod traffic;
