@@ -148,10 +148,11 @@ impl Client {
     /// rule as this client: see [`Config::tls`].
     ///
     /// # Errors
-    /// [`Error::Endpoint`].
+    /// [`Error::Endpoint`] if the endpoint is invalid. Also if this client has a user or a token, any of its endpoints uses
+    /// TLS, and `endpoint` is a plaintext URL that is not among them.
     pub fn at(&self, endpoint: &str) -> Result<Self, Error> {
         Ok(Self {
-            calls: Arc::new(self.calls.only(endpoint)?),
+            calls: Arc::new(self.calls.only(endpoint, &self.metadata)?),
             hubs: Arc::default(),
             ..self.clone()
         })
@@ -187,8 +188,8 @@ impl Client {
         Ok(())
     }
 
-    /// Replaces the endpoints with the client URLs of all started voters in the member list. If all current
-    /// endpoints use TLS, plaintext URLs are ignored.
+    /// Replaces the endpoints with the client URLs of all started voters in the member list. If any current
+    /// endpoint uses TLS, plaintext URLs are ignored unless they are among the endpoints.
     ///
     /// # Errors
     /// The request failed, or no URL remains. The endpoints are then unchanged.

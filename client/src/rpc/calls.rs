@@ -105,6 +105,8 @@ impl Metadata {
 #[derive(Debug)]
 pub(crate) struct Calls {
     links: Links,
+    /// The endpoints in the configuration.
+    configured: Arc<[Endpoint]>,
     dialer: Arc<Dialer>,
     tokens: Arc<Tokens>,
     /// The client that this one was derived from. Its endpoints can log in if these are learners.
@@ -122,6 +124,7 @@ impl Calls {
         let endpoints = links::parse(&config.endpoints)?;
         let dialer = Dialer::new(config)?;
         Ok(Self {
+            configured: endpoints.as_slice().into(),
             links: Links::new(endpoints, &dialer),
             dialer: Arc::new(dialer),
             tokens: Arc::new(Tokens::new(config.user.clone())),
@@ -135,8 +138,28 @@ impl Calls {
     }
 
     /// The same way to one endpoint alone.
-    pub(crate) fn only(self: &Arc<Self>, endpoint: &str) -> Result<Self, Error> {
-        Ok(self.with_links(Links::new(vec![endpoint.parse()?], &self.dialer)))
+    pub(crate) fn only(self: &Arc<Self>, text: &str, metadata: &Metadata) -> Result<Self, Error> {
+        let endpoint: Endpoint = text.parse()?;
+        let has_credentials = self.tokens.has_user() || metadata.token.is_some();
+        if has_credentials && self.is_downgrade(&endpoint) {
+            return Err(Error::Endpoint {
+                endpoint: endpoint.to_string(),
+                reason: "the client uses TLS, and does not send credentials to a plaintext URL that is not one of its endpoints",
+            });
+        }
+        Ok(self.with_links(Links::new(vec![endpoint], &self.dialer)))
+    }
+
+    /// Whether the caller has chosen TLS, and `endpoint` is a plaintext one that the caller has not chosen.
+    fn is_downgrade(&self, endpoint: &Endpoint) -> bool {
+        let links = self.origin.as_deref().unwrap_or(self).links.all();
+        let current = || links.iter().map(|link| &link.endpoint);
+        let is_secure = |endpoint: &Endpoint| self.dialer.policy.is_secure(endpoint);
+        let is_same =
+            |chosen: &Endpoint| !is_secure(chosen) && chosen.address() == endpoint.address();
+        !is_secure(endpoint)
+            && current().any(is_secure)
+            && !current().chain(self.configured.iter()).any(is_same)
     }
 
     /// Calls that all go to the next reachable endpoint, on its existing connection.
@@ -151,6 +174,7 @@ impl Calls {
     fn with_links(self: &Arc<Self>, links: Links) -> Self {
         Self {
             links,
+            configured: Arc::clone(&self.configured),
             dialer: Arc::clone(&self.dialer),
             tokens: Arc::clone(&self.tokens),
             origin: Some(Arc::clone(self.origin.as_ref().unwrap_or(self))),
@@ -173,18 +197,10 @@ impl Calls {
         Ok(())
     }
 
-    /// Like [`Self::set_endpoints`], but omits plaintext URLs if all current endpoints use TLS.
+    /// Like [`Self::set_endpoints`], but omits new plaintext URLs if any current endpoint uses TLS.
     pub(crate) fn set_advertised_endpoints(&self, urls: &[String]) -> Result<(), Error> {
         let mut endpoints = links::parse(urls)?;
-        let is_secure = |endpoint: &Endpoint| self.dialer.policy.is_secure(endpoint);
-        if self
-            .links
-            .all()
-            .iter()
-            .all(|link| is_secure(&link.endpoint))
-        {
-            endpoints.retain(is_secure);
-        }
+        endpoints.retain(|endpoint| !self.is_downgrade(endpoint));
         if endpoints.is_empty() {
             return Err(Error::Endpoint {
                 endpoint: urls.join(","),

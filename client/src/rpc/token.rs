@@ -129,6 +129,10 @@ impl Tokens {
         }
     }
 
+    pub(crate) fn has_user(&self) -> bool {
+        self.user.is_some()
+    }
+
     /// Discards the token. Returns whether there are credentials to get another.
     pub(crate) fn discard(&self) -> bool {
         self.known.send_replace(Known::Nothing);

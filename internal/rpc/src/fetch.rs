@@ -85,7 +85,7 @@ where
 }
 
 impl Fetcher<Full<Bytes>> {
-    /// Sends a request, follows redirects, and reads the whole answer.
+    /// Sends a request, follows redirects, and reads the whole answer. `Authorization` is sent only to the first origin.
     pub async fn ask(&self, request: Request<Bytes>) -> Result<FetchedResponse, String> {
         let (mut parts, body) = request.into_parts();
         for _ in 0..=MAX_REDIRECTS {
@@ -103,8 +103,12 @@ impl Fetcher<Full<Bytes>> {
                     body: body.map_err(|error| with_causes(&*error))?.to_bytes(),
                 });
             };
-            parts.uri = redirected(&parts.uri, location)
+            let next = redirected(&parts.uri, location)
                 .map_err(|e| format!("redirected to {location}: {e}"))?;
+            if (next.scheme(), next.authority()) != (parts.uri.scheme(), parts.uri.authority()) {
+                parts.headers.remove(header::AUTHORIZATION);
+            }
+            parts.uri = next;
         }
         Err("too many redirects".to_owned())
     }

@@ -153,7 +153,13 @@ impl Core {
         let path = format!("/members/promote/{id}");
         loop {
             let leader = self.wait_leader().await?;
-            for url in &leader.peer_urls {
+            // The token travels in plaintext only if the leader has no peer TLS.
+            let is_tls = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
+            let mut urls = leader.peer_urls.clone();
+            if authorization.is_some() && urls.iter().any(is_tls) {
+                urls.retain(is_tls);
+            }
+            for url in &urls {
                 let asking = self.peer_client().ask(
                     Method::POST,
                     url,

@@ -162,7 +162,8 @@ impl Context {
         self.print(&show(checked(client, answer)?))
     }
 
-    /// The endpoints of the flags, or with `from_cluster` those of all members.
+    /// The endpoints of the flags, or with `from_cluster` those of all members, without the plaintext URLs that
+    /// [`Client::at`] rejects. A member that has no others keeps them, so that the command fails for it.
     pub(crate) async fn endpoints(&self, from_cluster: bool) -> Result<Vec<String>, Failure> {
         if !from_cluster {
             return Ok(self.global.endpoints.clone());
@@ -175,8 +176,17 @@ impl Context {
             let text = "failed to fetch endpoints from etcd cluster member list";
             Failure::of_request(&error, format!("{text}: {}", words(&error)))
         })?;
+        let usable = |mut urls: Vec<String>| {
+            let is_usable = |url: &String| client.at(url).is_ok();
+            if urls.iter().any(is_usable) {
+                urls.retain(is_usable);
+            }
+            urls
+        };
         let members = members.members.into_iter();
-        Ok(members.flat_map(|member| member.client_urls).collect())
+        Ok(members
+            .flat_map(|member| usable(member.client_urls))
+            .collect())
     }
 
     /// Asks each of the endpoints alone, all at once. Tells which ones could not be reached, and why.

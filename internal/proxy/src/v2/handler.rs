@@ -81,7 +81,12 @@ impl<S: MemberSource> Handler<S> {
                 return refused(StatusCode::INTERNAL_SERVER_ERROR, &text);
             }
         };
-        let members = self.members.available();
+        let members =
+            if parts.headers.contains_key(header::AUTHORIZATION) || path.starts_with("/v2/auth/") {
+                self.members.available_for_passwords(peer.secure)
+            } else {
+                self.members.available()
+            };
         if members.is_empty() {
             self.metrics.dropped(&parts.method, "zero_endpoints");
             let text = "zero endpoints currently available";

@@ -153,6 +153,19 @@ impl<S: MemberSource> Members<S> {
         available.map(|member| member.url.clone()).collect()
     }
 
+    /// The available members that may be sent a password. If the client or the proxy uses TLS and the cluster offers it,
+    /// that excludes plaintext URLs.
+    pub(super) fn available_for_passwords(&self, is_client_secure: bool) -> Vec<String> {
+        let is_tls = |url: &String| url.starts_with("https:") || url.starts_with("unixs:");
+        let uses_tls = is_client_secure || self.peer_urls.lock().iter().any(is_tls);
+        let offers_tls = self.endpoints.lock().iter().any(|it| is_tls(&it.url));
+        let mut urls = self.available();
+        if uses_tls && offers_tls {
+            urls.retain(is_tls);
+        }
+        urls
+    }
+
     /// Leaves a member out for a while.
     pub(super) fn failed(&self, url: &str) {
         tracing::warn!(url, wait = ?self.failure_wait, "marked endpoint unavailable");

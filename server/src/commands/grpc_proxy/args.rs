@@ -275,7 +275,15 @@ impl Start {
             self.insecure_discovery,
             &self.cacert,
         );
-        let found = found.await?.into_iter().map(|(is_secure, target)| {
+        let mut found = found.await?;
+        // Clients' passwords and tokens pass through.
+        if self.tls().is_some() && !found.is_empty() {
+            found.retain(|(is_secure, _)| *is_secure);
+            if found.is_empty() {
+                return Err("TLS flags are set, but --discovery-srv found no TLS endpoint".into());
+            }
+        }
+        let found = found.into_iter().map(|(is_secure, target)| {
             let scheme = if is_secure { "https" } else { "http" };
             format!("{scheme}://{}", target.address())
         });

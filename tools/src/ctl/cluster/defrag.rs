@@ -36,7 +36,17 @@ impl Defrag {
         let mut failed = false;
         for endpoint in context.endpoints(self.cluster).await? {
             let started = Instant::now();
-            let member = client.at(&endpoint)?;
+            let member = match client.at(&endpoint) {
+                Ok(member) => member,
+                Err(error) if self.cluster => {
+                    failed = true;
+                    tell(format_args!(
+                        "Failed to defragment etcd member[{endpoint}] ({error})"
+                    ))?;
+                    continue;
+                }
+                Err(error) => return Err(error.into()),
+            };
             let defragment = async |member: Client| member.defragment(DefragmentRequest {}).await;
             let answer = context.scan(&member, defragment).await;
             let took = match context.form.release {

@@ -208,8 +208,14 @@ impl Global {
         let found =
             varve_rpc::dns::client_urls(&self.discovery_srv, &self.discovery_srv_name).await;
         let mut found = found.map_err(|error| Failure::new(Exit::Error, error))?;
-        if !self.insecure_discovery {
+        let has_credentials = !self.user.is_empty() || !self.auth_jwt_token.is_empty();
+        let protects_credentials = has_credentials && self.tls()?.is_some();
+        if protects_credentials || !self.insecure_discovery {
             found.retain(|url| url.starts_with("https://"));
+        }
+        if protects_credentials && found.is_empty() {
+            let text = "--discovery-srv found no TLS endpoint, and credentials are not sent in plaintext when TLS flags are set";
+            return Err(Failure::new(Exit::Error, text));
         }
         if !found.is_empty() {
             self.endpoints = found;
