@@ -20,7 +20,7 @@ use varve_tls::TlsFiles;
 
 use super::budget;
 use super::http::{Operations, Probe, missing};
-use super::reports::Reports;
+use super::reports::{Reports, keeps_store_off_http};
 use crate::config::{Access, Config, ConsoleMode, Url};
 
 /// The timeout of each request that a page makes. It is `varvectl`'s default.
@@ -38,6 +38,8 @@ struct Here<P> {
     operations: Arc<Operations<P>>,
     reports: Arc<Reports>,
     members: Fetcher<Full<Bytes>>,
+    /// Whether this member advertises a TLS URL. A plaintext listener beside it is usually local.
+    offers_tls: bool,
 }
 
 impl<P: Probe> Source for Here<P> {
@@ -45,6 +47,10 @@ impl<P: Probe> Source for Here<P> {
         let text = self.operations.metrics_text();
         let text = text.map(|text| String::from_utf8_lossy(&text).into_owned());
         Box::pin(std::future::ready(text))
+    }
+
+    fn requires_tls(&self) -> bool {
+        self.offers_tls && self.reports.is_auth_enabled()
     }
 
     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
@@ -110,7 +116,7 @@ impl Reach {
     fn of(config: &Config) -> Option<Self> {
         match config.console {
             ConsoleMode::Read | ConsoleMode::Write => Some(Self::All),
-            ConsoleMode::Loopback => {
+            ConsoleMode::Loopback if !keeps_store_off_http(config) => {
                 let urls = client_urls(config).filter(|url| is_loopback(url));
                 let ports: Vec<u16> = urls.map(Url::port).collect();
                 (!ports.is_empty()).then_some(Self::Loopback(ports))
@@ -190,6 +196,7 @@ impl ConsoleHttp {
                 operations,
                 reports,
                 members: members.ok()?,
+                offers_tls: config.advertise_client_urls.iter().any(Url::is_secure),
             }),
             may_write: config.console == ConsoleMode::Write,
             hosts,

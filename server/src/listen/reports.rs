@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER, SlowLog};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
+use crate::config::Config;
 use crate::member::core::Core;
 use crate::observe::metrics::micros;
 
@@ -26,6 +27,12 @@ pub(super) fn serves(path: &str) -> bool {
         path.strip_prefix("/varve/"),
         Some("metrics" | "load" | "space" | "slow" | "watchers" | "changes" | "revision")
     )
+}
+
+/// Whether HTTP has its own URLs without the JSON gateway. etcd serves no keys there, so they may be less protected than
+/// the gRPC URLs.
+pub(super) fn keeps_store_off_http(config: &Config) -> bool {
+    !config.listen_client_http_urls.is_empty() && !config.enable_grpc_gateway
 }
 
 /// Renders the text of `/metrics`.
@@ -124,13 +131,17 @@ impl Reports {
         }
     }
 
+    pub(super) fn is_auth_enabled(&self) -> bool {
+        self.core.auth().is_enabled()
+    }
+
     /// Whether the caller may see everything. Fails unless it is a known user, or authentication is disabled.
     pub(super) async fn is_root(
         &self,
         token: Option<&str>,
         certified: Option<&Arc<str>>,
     ) -> Result<bool, Failure> {
-        if !self.core.auth().is_enabled() {
+        if !self.is_auth_enabled() {
             return Ok(true);
         }
         let who = self.core.identify_http(token, certified).await;

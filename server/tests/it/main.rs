@@ -65,6 +65,7 @@ mod services;
 mod side_files;
 mod stale_config;
 mod stop;
+mod strangers;
 mod system_calls;
 mod tls;
 mod tls_policy;

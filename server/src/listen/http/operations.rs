@@ -11,7 +11,7 @@ use super::{
 };
 use crate::config::{CompatVersion, Config};
 use crate::listen::{gateway, reports};
-use crate::observe::metrics::Metrics;
+use crate::observe::metrics::{LimitUsage, Metrics};
 
 /// The endpoints of one member.
 #[derive(Debug)]
@@ -23,6 +23,29 @@ pub(crate) struct Operations<P> {
     /// Whether profiles are given out.
     profiles: bool,
     has_gateway: bool,
+    barrier: Barrier,
+}
+
+/// What a caller of an HTTP route may lack to read the store, besides a user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Barrier {
+    None,
+    Certificate,
+    /// Access to the gRPC URLs.
+    SeparateUrls,
+}
+
+impl Barrier {
+    fn of(config: &Config) -> Self {
+        let tls = config.client_tls.as_ref();
+        if reports::keeps_store_off_http(config) {
+            Self::SeparateUrls
+        } else if tls.is_some_and(|tls| tls.client_cert_auth || tls.trusted_ca.is_some()) {
+            Self::Certificate
+        } else {
+            Self::None
+        }
+    }
 }
 
 impl<P: Probe> Operations<P> {
@@ -35,6 +58,7 @@ impl<P: Probe> Operations<P> {
             compat: config.compat,
             profiles: config.enable_pprof,
             has_gateway: config.enable_grpc_gateway,
+            barrier: Barrier::of(config),
         }
     }
 
@@ -50,7 +74,7 @@ impl<P: Probe> Operations<P> {
             Some(response) => response,
             None => {
                 let query = Query(uri.query().unwrap_or(""));
-                self.route(request.method(), uri.path(), query, listener)
+                self.route(request.method(), uri.path(), query, listener, peer)
                     .await
             }
         };
@@ -76,6 +100,14 @@ impl<P: Probe> Operations<P> {
         match listener {
             Listener::GrpcOnly if !reports::serves(request.uri().path()) => {
                 let text = "this URL serves only gRPC; HTTP is served on --listen-client-http-urls";
+                Some(response::error(StatusCode::NOT_FOUND, text))
+            }
+            Listener::Client
+                if self.barrier == Barrier::SeparateUrls
+                    && reports::serves(request.uri().path()) =>
+            {
+                let text =
+                    "without the JSON gateway, the reports are served only on --listen-client-urls";
                 Some(response::error(StatusCode::NOT_FOUND, text))
             }
             // There is no check in etcd.
@@ -113,9 +145,10 @@ impl<P: Probe> Operations<P> {
         path: &str,
         query: Query<'_>,
         listener: Listener,
+        peer: &Peer,
     ) -> Response<Bytes> {
         match path {
-            "/metrics" => self.metrics(),
+            "/metrics" => self.metrics(peer),
             "/health" => {
                 let health = health::health(&*self.probe, &self.metrics, query, self.compat);
                 get(method, health).await
@@ -155,8 +188,24 @@ impl<P: Probe> Operations<P> {
         text.map_err(|error| error.to_string())
     }
 
-    fn metrics(&self) -> Response<Bytes> {
-        match self.metrics.scrapes().count(|| self.metrics_text()) {
+    /// `/metrics` needs no credentials, so it names users and key prefixes only to a caller who could list them.
+    fn metrics(&self, peer: &Peer) -> Response<Bytes> {
+        let may_list = !self.probe.is_auth_enabled()
+            && match self.barrier {
+                Barrier::None => true,
+                Barrier::Certificate => peer.secure,
+                Barrier::SeparateUrls => false,
+            };
+        let render = || {
+            let mut sample = self.probe.sample();
+            if !may_list {
+                LimitUsage::hide_names(&mut sample.rates);
+                LimitUsage::hide_names(&mut sample.quotas);
+            }
+            let text = self.metrics.render(&sample);
+            text.map_err(|error| error.to_string())
+        };
+        match self.metrics.scrapes().count(render) {
             Ok(text) => response::body(
                 StatusCode::OK,
                 "text/plain; version=0.0.4; charset=utf-8",

@@ -14,6 +14,17 @@ pub(crate) struct LimitUsage {
     pub(crate) used: u64,
 }
 
+impl LimitUsage {
+    /// Replaces the names with `#1`, `#2` and so on, in byte order. `*` names no user, and stays.
+    pub(crate) fn hide_names(limits: &mut [Self]) {
+        limits.sort_by(|a, b| a.name.cmp(&b.name));
+        let named = limits.iter_mut().filter(|limit| limit.name != "*");
+        for (limit, number) in named.zip(1_usize..) {
+            limit.name = format!("#{number}");
+        }
+    }
+}
+
 /// The series of the current limits. Each scrape builds its own, so a removed limit leaves none behind.
 pub(super) fn usage_series(rates: &[LimitUsage], quotas: &[LimitUsage]) -> Vec<MetricFamily> {
     let r = Registrar::default();
