@@ -290,7 +290,7 @@ pub(crate) struct DependsOnCompat {
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Access {
-    /// Allows any name. Parsed from `*` or an empty list.
+    /// Allows any name. Parsed from `*`, or from an empty list of hosts.
     Any,
     /// Allows only these names.
     Only(Vec<String>),
@@ -301,10 +301,17 @@ impl Access {
         let names: Vec<String> = varve_settings::syntax::items(text)
             .map(str::to_owned)
             .collect();
-        if names.is_empty() || names.iter().any(|name| name == "*") {
+        if names.iter().any(|name| name == "*") {
             Self::Any
         } else {
             Self::Only(names)
+        }
+    }
+
+    fn or_any(self) -> Self {
+        match self {
+            Self::Only(names) if names.is_empty() => Self::Any,
+            access => access,
         }
     }
 

@@ -1,4 +1,5 @@
 //! The ports of a member, and what they answer beside gRPC.
+mod browser;
 mod budget;
 pub(crate) mod console;
 #[cfg(feature = "fuzzing")]

@@ -308,8 +308,8 @@ settings! {
         experimental_stop_grpc_service_on_defrag: bool = "false", BOOL;
         /// Accepted for compatibility; has no effect
         experimental_txn_mode_write_with_shared_buffer: bool, BOOL, hidden();
-        /// Comma-separated origins allowed by CORS; * = any
-        cors: String = "*", comma_separated("ORIGINS");
+        /// Comma-separated origins of the web pages that may send requests; * = any
+        cors: String = "", comma_separated("ORIGINS");
         /// Comma-separated Host header values allowed in plaintext HTTP requests; * = any
         host_whitelist: String = "*", comma_separated("HOSTS");
         /// Enable the JSON gateway to the gRPC API under /v3/

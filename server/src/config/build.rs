@@ -305,7 +305,7 @@ pub(crate) fn build(
             },
         ),
         cors: Access::parse(&flags.cors()),
-        host_whitelist: Access::parse(&flags.host_whitelist()),
+        host_whitelist: Access::parse(&flags.host_whitelist()).or_any(),
         enable_grpc_gateway: flags.enable_grpc_gateway(),
         enable_v2,
         skip_v2_check: flags.v2_deprecation.unwrap_or(false),

@@ -24,7 +24,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderMap, Method, Request, Response, StatusCode};
+use http::{HeaderMap, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use varve_console::Console;
 use varve_rpc::{Account, HttpBody, HttpHandler, Peer, discard, should_drain};
@@ -81,7 +81,7 @@ pub(crate) struct WithCors<H> {
 
 impl<H> WithCors<H> {
     pub(crate) fn new(handler: H, config: &Config) -> Self {
-        let access = AccessControl::new(config.cors.clone(), config.host_whitelist.clone());
+        let access = AccessControl::new(config);
         Self { handler, access }
     }
 }
@@ -89,10 +89,17 @@ impl<H> WithCors<H> {
 impl<H: HttpHandler> HttpHandler for WithCors<H> {
     fn handle(
         &self,
-        request: Request<HttpBody>,
+        mut request: Request<HttpBody>,
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
+        if let Some(refusal) = self.access.refuse_page(&request, peer.secure) {
+            return Box::pin(std::future::ready(refusal.map(whole)));
+        }
         let headers = self.access.marks(&request);
+        // The member that gets the request must not judge the page again, by its own settings.
+        for name in [header::ORIGIN, header::ACCEPT_LANGUAGE] {
+            request.headers_mut().remove(name);
+        }
         Box::pin(async move {
             let mut response = if request.method() == Method::OPTIONS {
                 response::empty(StatusCode::OK).map(whole)

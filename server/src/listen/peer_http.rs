@@ -21,6 +21,7 @@ pub(crate) use listener::{PeerListener, answer_early};
 #[cfg(feature = "stepped")]
 pub(crate) use varve::export_response;
 
+use crate::listen::browser;
 use crate::member::core::Core;
 use crate::peers::callers::Callers;
 use crate::peers::routes::{self, Early};
@@ -231,6 +232,13 @@ impl HttpHandler for PeerHttp {
         mut request: Request<HttpBody>,
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
+        if browser::is_from_page(request.headers()) {
+            let refusal = text(
+                StatusCode::FORBIDDEN,
+                "the peer URL does not serve browsers",
+            );
+            return Box::pin(ready(refusal));
+        }
         if let Some(peers) = &self.peers
             && is_raft(request.uri().path())
         {

@@ -125,7 +125,8 @@ fn settings(c: &Config) -> BTreeMap<String, String> {
             .join(",")
     };
     let access = |access: &Access| match access {
-        Access::Only(names) => {
+        // Without a list, etcd allows every origin and Varve none. `web_pages` tests that.
+        Access::Only(names) if !names.is_empty() => {
             let mut names = names.clone();
             names.sort();
             names.join(",")

@@ -76,5 +76,6 @@ mod user_limits;
 mod v2;
 mod v2_rollback;
 mod watch;
+mod web_pages;
 mod wire;
 mod without_snap_files;

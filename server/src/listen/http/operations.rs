@@ -10,7 +10,7 @@ use super::{
     Listener, Probe, Query, checks, gzip, has_own_router, health, path, pprof, response, vars,
 };
 use crate::config::{CompatVersion, Config};
-use crate::listen::{gateway, reports};
+use crate::listen::{gateway, reports, v2};
 use crate::observe::metrics::{LimitUsage, Metrics};
 
 /// The endpoints of one member.
@@ -50,7 +50,7 @@ impl Barrier {
 
 impl<P: Probe> Operations<P> {
     pub(crate) fn new(probe: Arc<P>, metrics: Arc<Metrics>, config: &Config) -> Self {
-        let access = AccessControl::new(config.cors.clone(), config.host_whitelist.clone());
+        let access = AccessControl::new(config);
         Self {
             probe,
             metrics,
@@ -117,6 +117,12 @@ impl<P: Probe> Operations<P> {
                 if !peer.secure
                     && let Some(refusal) = self.access.refuse(request)
                 {
+                    return Some(refusal);
+                }
+                // The console checks its own requests.
+                let path = request.uri().path();
+                let has_data = gateway::serves(path) || v2::serves(path) || reports::serves(path);
+                if has_data && let Some(refusal) = self.access.refuse_page(request, peer.secure) {
                     return Some(refusal);
                 }
                 let certified = peer.common_name.is_some() && self.probe.is_auth_enabled();

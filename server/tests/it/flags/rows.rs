@@ -373,11 +373,7 @@ const DIFFERENT: &[Difference] = &[
         starts,
         "etcd logs 0, then uses the default",
     ),
-    (
-        "--cors=",
-        starts,
-        "an empty list means everybody, as etcd's help has it",
-    ),
+    ("--cors=", starts, "an empty list allows no origin"),
     (
         "--cors=https://example.com",
         starts,

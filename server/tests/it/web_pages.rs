@@ -1,0 +1,114 @@
+//! No web page reaches the store unless `--cors` names it.
+use varve_testkit::HttpRequest;
+
+use crate::harness::{CLIENT_PORT, Member, PEER_PORT, require_varve, scratch};
+
+const PUT: &str = r#"{"key":"aw==","value":"dg=="}"#;
+const ROUTES: [(&str, &str); 5] = [
+    ("POST", "/v3/kv/put"),
+    ("POST", "/v3beta/kv/put"),
+    ("POST", "/%763/kv/put"),
+    ("GET", "/v2/keys/"),
+    ("GET", "/varve/space"),
+];
+
+fn member(dir: &std::path::Path, flags: &[&str]) -> Member {
+    require_varve();
+    let mut member = Member::new(dir);
+    member.program.flags.clear();
+    let v2 = ["--enable-v2", "--compat-version=3.5"];
+    member
+        .flags
+        .extend(v2.iter().chain(flags).map(ToString::to_string));
+    member
+}
+
+fn status(
+    member: &Member,
+    port: u16,
+    (method, path): (&str, &str),
+    headers: &[(&str, &str)],
+) -> u16 {
+    let mut request = HttpRequest::new(method, path).body(if method == "POST" { PUT } else { "" });
+    for (name, value) in headers {
+        request = request.header(name, value);
+    }
+    request.send((member.address, port)).unwrap().status()
+}
+
+#[test]
+fn pages_are_refused_by_default() {
+    let dir = scratch();
+    let member = member(dir.path(), &[]);
+    let server = member.start();
+    let rebound = ("Host", "page.test:2379");
+    let pages: [&[_]; 4] = [
+        &[("Origin", "http://page.test")],
+        &[("Origin", "null")],
+        &[rebound, ("Origin", "http://page.test:2379")],
+        &[rebound, ("Accept-Language", "en")],
+    ];
+    for page in pages {
+        for route in ROUTES
+            .into_iter()
+            .chain([("OPTIONS", "/v3/kv/put"), ("GET", "/v3/watch")])
+        {
+            assert_eq!(
+                status(&member, CLIENT_PORT, route, page),
+                403,
+                "{route:?} {page:?}"
+            );
+        }
+        for route in [("GET", "/members"), ("POST", "/raft")] {
+            assert_eq!(
+                status(&member, PEER_PORT, route, page),
+                403,
+                "{route:?} {page:?}"
+            );
+        }
+    }
+    assert!(
+        server
+            .get("/metrics")
+            .unwrap()
+            .contains("\netcd_mvcc_put_total 0\n")
+    );
+
+    let programs: [&[_]; 3] = [
+        &[("Host", "service.test")],
+        &[
+            ("Host", "service.test"),
+            ("Accept-Language", "*"),
+            ("Sec-Fetch-Mode", "cors"),
+        ],
+        &[
+            ("Host", "localhost:2379"),
+            ("Origin", "http://localhost:2379"),
+        ],
+    ];
+    for program in programs {
+        for route in ROUTES {
+            assert_eq!(
+                status(&member, CLIENT_PORT, route, program),
+                200,
+                "{route:?} {program:?}"
+            );
+        }
+    }
+}
+
+#[test]
+fn only_the_named_pages_are_served() {
+    let dir = scratch();
+    let member = member(dir.path(), &["--cors=http://a.test:80,https://b.test"]);
+    let _server = member.start();
+    for (origin, expected) in [
+        ("http://a.test", 200),
+        ("https://b.test", 200),
+        ("http://b.test", 403),
+        ("http://a.test:81", 403),
+    ] {
+        let status = status(&member, CLIENT_PORT, ROUTES[0], &[("Origin", origin)]);
+        assert_eq!(status, expected, "{origin}");
+    }
+}
