@@ -344,6 +344,7 @@ impl Driver {
                 self.campaign_early();
             }
             Event::Down { id } => self.peer_down(id),
+            Event::Export { done } if self.is_fenced() => done(Err(RequestError::Fenced)),
             Event::Export { done } => self.exports.push(ApplyJob::ExportTo(done)),
             Event::Unreachable { id } => self.raw.report_unreachable(id),
             Event::SnapshotSent { id, ok } => self.snapshot_sent(id, ok),
@@ -435,7 +436,11 @@ impl Driver {
                     }
                     to if message.r#type == MessageType::MsgSnap as i32 => {
                         self.outgoing.begin(to, self.ticks);
-                        self.exports.push(ApplyJob::Export(message));
+                        if self.is_fenced() {
+                            self.outgoing.failed(to, self.ticks);
+                        } else {
+                            self.exports.push(ApplyJob::Export(message));
+                        }
                     }
                     _ => peers.push(message),
                 }

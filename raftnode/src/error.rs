@@ -144,6 +144,9 @@ pub enum RequestError {
     /// The member is still replaying its WAL.
     #[error("WAL replay is in progress")]
     Replaying,
+    /// The member is [fenced](crate::Node::set_fenced).
+    #[error("this member's data may be wrong")]
+    Fenced,
 }
 
 /// Result of starting a member.

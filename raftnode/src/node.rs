@@ -342,6 +342,12 @@ impl Node {
             .store(enabled, Ordering::Relaxed);
     }
 
+    /// Declares that the state machine's data may be wrong. The member keeps its vote and applies entries, but exports
+    /// no snapshot. It leaves elections to the others if it can, and otherwise transfers leadership at once.
+    pub fn set_fenced(&self, is_fenced: bool) {
+        (self.published().is_fenced).store(is_fenced, Ordering::Relaxed);
+    }
+
     /// Delivers a message from a peer. A rejected message is safe to drop. A malformed one is logged and ignored.
     pub fn receive(&self, message: Message) -> std::result::Result<(), RequestError> {
         if let Some(reason) = malformation(&message) {
@@ -377,7 +383,8 @@ impl Node {
     /// Exports the applied state, as a leader does for a lagging follower. `done` runs on the apply thread.
     ///
     /// # Errors
-    /// [`RequestError::TooMany`], [`RequestError::Stopped`]; passed to `done`: [`RequestError::Replaying`].
+    /// [`RequestError::TooMany`], [`RequestError::Stopped`]; passed to `done`: [`RequestError::Replaying`] or
+    /// [`RequestError::Fenced`].
     pub fn export(
         &self,
         done: Done<(Snapshot, StateExport)>,

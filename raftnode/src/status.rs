@@ -49,6 +49,8 @@ pub struct Published {
     last_tick: AtomicU64,
     pub(crate) priority: AtomicU16,
     pub(crate) serves_as_learner: AtomicBool,
+    /// See [`Node::set_fenced`](crate::Node::set_fenced).
+    pub(crate) is_fenced: AtomicBool,
     /// When this member last led or heard from a leader, in nanoseconds since the start.
     pub(crate) contact_at: AtomicU64,
     /// A serving learner has applied everything that was committed at this time; 0 if unknown.
@@ -96,6 +98,7 @@ impl Published {
             last_tick: AtomicU64::default(),
             priority: AtomicU16::new(DEFAULT_LEADER_PRIORITY),
             serves_as_learner: AtomicBool::default(),
+            is_fenced: AtomicBool::default(),
             contact_at: AtomicU64::default(),
             current_at: Arc::default(),
         }

@@ -26,6 +26,7 @@ mod listing;
 mod long_range;
 mod maintenance;
 mod outbound;
+mod outvoted;
 mod pairs;
 mod permit;
 mod probe;
@@ -103,6 +104,9 @@ impl Api {
     fn admit(&self, ctx: &RequestCtx) -> Result<(), Status> {
         if learner::is_restricted(self.core.node()) && !may_serve_as_learner(ctx.method) {
             return Err(RpcError::NotSupportedForLearner.into());
+        }
+        if outvoted::forbids(&self.core, ctx.method) {
+            return Err(outvoted::refusal(ctx));
         }
         self.count(ctx)?;
         if ctx.requires_leader() && leader::is_missing(&self.core) {
@@ -269,7 +273,11 @@ impl Services for Api {
             call.work.audit.subject = Some(Subject::Call(ctx.method, message.clone()));
         }
         let outcome = match self.admit(&ctx) {
-            Ok(()) => self.dispatch(&mut call.work, &ctx, &message).await,
+            Ok(()) => match self.dispatch(&mut call.work, &ctx, &message).await {
+                // It may have been executed, so the client must not take this for a refusal.
+                _ if outvoted::forbids(&self.core, ctx.method) => Err(RpcError::Stopped.into()),
+                outcome => outcome,
+            },
             Err(status) => Err(status),
         };
         call.work
@@ -362,6 +370,7 @@ impl Api {
             () = leader::lost(&self.core), if ctx.requires_leader() => Err(RpcError::NoLeader.into()),
             // Whatever it waits for, a client that does not read included.
             () = self.core.shutdown_signal(), if is_endless(method) => Err(RpcError::Stopped.into()),
+            () = outvoted::ends_stream(&self.core, method) => Err(outvoted::refusal(ctx)),
             outcome = serving => outcome,
         }
     }

@@ -30,6 +30,7 @@ pub(crate) mod compactor;
 pub(crate) mod comparison;
 pub(crate) mod corruption;
 mod derived_files;
+mod fencing;
 pub(crate) mod fork_check;
 pub(crate) mod join_check;
 pub(crate) mod lease_expiry;
@@ -66,6 +67,7 @@ pub(crate) fn at_start(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
         v2_expiry::run(core()).boxed(),
         limits_file::run(core()).boxed(),
         write_gate::run(core()).boxed(),
+        fencing::run(core()).boxed(),
     ]
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod core;
 pub(crate) mod digest;
 pub(crate) mod disk;
 pub(crate) mod events;
+pub(crate) mod fence;
 pub(crate) mod handover;
 pub(crate) mod history;
 pub(crate) mod identity;

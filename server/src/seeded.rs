@@ -40,6 +40,10 @@ pub enum RecoveryBug {
     OldMemberAdmitted,
     /// Rule 4: an outvoted member restarts although no repair is possible.
     RestartWithoutDonor,
+    /// An outvoted member that cannot be repaired keeps serving clients.
+    OutvotedMemberServes,
+    /// A restart forgets that the member was outvoted.
+    VerdictForgotten,
     /// Rule 1: a start ignores the database's fingerprint, and accepts a WAL from another history.
     FingerprintIgnored,
     /// `--join` records nothing until the cluster has responded.

@@ -308,6 +308,11 @@ impl Member {
         self.core().is_outvoted.load(Ordering::SeqCst)
     }
 
+    /// Whether it holds a verdict that a quorum has other data.
+    pub fn is_fenced(&self) -> bool {
+        self.core().fence().is_set()
+    }
+
     /// Whether the cluster knows this member's name.
     pub fn is_published(&self) -> bool {
         self.is_published

@@ -5,6 +5,10 @@ use std::fmt;
 use varve_proto::rpc::RpcError;
 use varve_wire::Head;
 
+/// A Varve member whose data may be wrong executes no request.
+pub(crate) const OUTVOTED: &str =
+    "etcdserver: this member's data differs from a quorum's, so it serves no clients";
+
 macro_rules! define_code {
     ($($variant:ident = $number:literal,)*) => {
         /// A gRPC status code.
@@ -84,6 +88,7 @@ impl Status {
         );
         is_final && self.message.starts_with("etcdserver: ")
             || self.message == RpcError::NotSupportedForLearner.text()
+            || self.message == OUTVOTED
     }
 
     /// Reads trailers, or the head of an answer that has nothing else. `None`: they do not say.

@@ -6,6 +6,7 @@ mod comparisons;
 mod identity;
 mod learners;
 mod members;
+mod outvoted;
 mod placement;
 mod reach;
 mod storage;
@@ -22,6 +23,7 @@ pub use certificates::check_expiry;
 pub use checklist::checklist;
 pub use identity::Program;
 pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY};
+pub use outvoted::OUTVOTED;
 pub use reach::{own_urls, usable_urls};
 
 /// A member, and what it says of itself.
@@ -242,6 +244,7 @@ pub fn diagnose_probed(
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
     found.extend(members::forced(members));
+    found.extend(members.iter().filter_map(outvoted::diagnose));
     found.extend(members::diagnose(probed, &cluster));
     found.extend(identity::programs(members));
     found.extend(members.iter().filter_map(identity::lacks_peers));

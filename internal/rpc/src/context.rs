@@ -128,6 +128,7 @@ pub(super) fn known(fields: &[Field]) -> HeaderMap {
             b"authorization" => "authorization",
             b"hasleader" => "hasleader",
             b"client-api-version" => "client-api-version",
+            b"user-agent" => "user-agent",
             b"grpc-encoding" => "grpc-encoding",
             b"traceparent" => "traceparent",
             b"tracestate" => "tracestate",

@@ -15,7 +15,7 @@ use varve_machine::StartError;
 use varve_mvcc::{Store, schema};
 use varve_vfs::{DynFs, parent_dir};
 
-use crate::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, checksums_of, unusable};
+use crate::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, OUTVOTED_MARKER, checksums_of, unusable};
 use crate::refusal::{Engines, Evidence, ForeignStore, decide};
 pub use custom::CustomEngine;
 use generations::Generations;
@@ -203,6 +203,7 @@ impl Database {
                 drop(self.fs.rename(&checksums, &checksums_of(&self.path())));
             }
             self.fs.sync_dir(&self.dir).map_err(io)?;
+            self.forget_verdict();
             return self.open();
         }
         let received = self.open_read_only(image)?;
@@ -211,9 +212,17 @@ impl Database {
             copy_with_stamp(&*snapshot, new, self.kind, &mut |_| ())
         })?;
         drop(received);
+        self.forget_verdict();
         self.fs.remove_file(image).map_err(io)?;
         self.fs.sync_dir(&parent_dir(image)).map_err(io)?;
         Ok(engine)
+    }
+
+    /// Call this once the replacement is durable. If the marker stays, the next comparison with the peers removes it.
+    fn forget_verdict(&self) {
+        if self.fs.remove_file(&self.dir.join(OUTVOTED_MARKER)).is_ok() {
+            drop(self.fs.sync_dir(&self.dir));
+        }
     }
 
     /// Removes what [`receive`](Self::receive) replaced, once nobody opens it any more. What cannot be removed is by the

@@ -78,6 +78,8 @@ pub const REPLACED_LSM: &str = "tmp-lsm";
 pub const CUSTOM_ENGINE_PREFIX: &str = "engine-";
 /// Marks a database that is another member's unconfirmed copy.
 pub const COPIED_MARKER: &str = "db.copied";
+/// Marks a database that differs from a quorum's. Replacing the database removes it.
+pub const OUTVOTED_MARKER: &str = "db.outvoted";
 const INODES: &str = "db.inode";
 const REPAIR_SCRATCH: &str = "tmp.repair";
 /// The directory in which a restore replays entries.

@@ -8,6 +8,7 @@
 //! | `MsgHeartbeat` | The recipient's position in the campaign order, from 1 |
 //! | `MsgTimeoutNow` | Whether an operator requested the transfer |
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 
 use varve_proto::raftpb::{Message, MessageType};
 use varve_raft::{NONE, StateRole};
@@ -62,6 +63,8 @@ pub(super) struct Placement {
     pub(super) reconfigured: u64,
     pin: Pin,
     next_warning: u64,
+    /// The tick of a fenced leader's next transfer.
+    next_fenced_transfer: u64,
     backoffs: BTreeMap<u64, Backoff>,
     withheld_pre_vote: bool,
     /// A candidate's log was behind this member's, so this one may be the only electable voter.
@@ -134,8 +137,12 @@ impl Driver {
         self.published.leader_priority() == 0
     }
 
+    pub(super) fn is_fenced(&self) -> bool {
+        self.published.is_fenced.load(Ordering::Relaxed)
+    }
+
     fn yields_election(&self) -> bool {
-        self.is_arbiter()
+        (self.is_arbiter() || self.is_fenced())
             && self.placement.position != Some(0)
             && !self.placement.rejected_pre_vote
             && self.ticks < self.contact.tick + ARBITER_DELAY * self.limits.election_ticks
@@ -143,7 +150,8 @@ impl Driver {
 
     /// Called on each tick.
     pub(super) fn place_leader(&mut self) {
-        self.placement.is_healthy = self.disk.keeps_up() && self.reaches_quorum();
+        self.placement.is_healthy =
+            self.disk.keeps_up() && self.reaches_quorum() && !self.is_fenced();
         self.placement.unreached = self.peer_mask(|id| !self.transport.is_connected(id));
         let status = self.raw.basic_status();
         if self.ticks <= self.contact.tick + 1 && status.lead != NONE {
@@ -161,7 +169,9 @@ impl Driver {
         match status.role {
             StateRole::Leader => {
                 self.update_ranking();
-                if !self.is_pinned(status.term) && status.lead_transferee == NONE {
+                if self.is_fenced() {
+                    self.transfer_off_fenced_member();
+                } else if !self.is_pinned(status.term) && status.lead_transferee == NONE {
                     self.transfer_by_priority();
                 }
             }
@@ -208,6 +218,24 @@ impl Driver {
 
     fn is_pinned(&self, term: u64) -> bool {
         self.placement.pin.term == term && self.ticks < self.placement.pin.until
+    }
+
+    fn transfer_off_fenced_member(&mut self) {
+        if self.ticks < self.placement.next_fenced_transfer {
+            return;
+        }
+        let Some(successor) = self.best_successor() else {
+            return;
+        };
+        // A transfer that fails blocks proposals for an election timeout, so attempts are spaced out.
+        self.placement.next_fenced_transfer =
+            self.ticks + ARBITER_DELAY * self.limits.election_ticks;
+        tracing::warn!(
+            node = self.id,
+            successor = %format_args!("{successor:x}"),
+            "transferring leadership because this member's data may be wrong"
+        );
+        self.begin_transfer(successor, true);
     }
 
     fn transfer_by_priority(&mut self) {

@@ -57,6 +57,9 @@ pub(super) async fn status(core: &Core) -> Result<EncodedMessage, Status> {
     if core.store().failure().is_some() {
         errors.push(RpcError::Stopped.text().to_owned());
     }
+    if core.fence().is_set() {
+        errors.push(varve_diagnosis::OUTVOTED.to_owned());
+    }
     errors.extend(core.alarms().iter().map(describe));
     let mut response = StatusResponse {
         header: Some(header::message(&core.header(), core.store().revision())),

@@ -41,6 +41,10 @@ impl Probe for CoreProbe {
         learner::is_restricted(self.core.node())
     }
 
+    fn is_outvoted(&self) -> bool {
+        self.core.fence().is_set()
+    }
+
     fn is_auth_enabled(&self) -> bool {
         self.core.auth().is_enabled()
     }
@@ -100,6 +104,10 @@ impl Probe for CoreProbe {
     async fn read(&self, linearizable: bool) -> Result<(), String> {
         let text = |status: Status| status.message().to_owned();
         if linearizable {
+            // A serializable read is the liveness probe, and a restart would only take away this member's vote.
+            if self.is_outvoted() {
+                return Err(varve_diagnosis::OUTVOTED.to_owned());
+            }
             if *self.core.shedding().borrow() {
                 return Err("the disk cannot keep up with the cluster".to_owned());
             }

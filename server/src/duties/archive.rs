@@ -17,6 +17,7 @@ use varve_state::apply::v2_store::V2View;
 use varve_state::propose::Proposal;
 
 use crate::member::core::Core;
+use crate::member::fence::Fence;
 use crate::member::readers::{Readers, Revocable};
 
 /// Passes a member's applied entries to the archive's [`Recorder`].
@@ -60,6 +61,7 @@ impl ArchiveTap {
             tap: self.clone(),
             node: node.clone(),
             readers: Arc::clone(core.readers()),
+            fence: Arc::clone(core.fence()),
             max_learners: core.config().max_learners,
             request_ids: Mutex::new(fastrand::Rng::with_seed(seed)),
         })
@@ -70,6 +72,7 @@ struct MemberSource {
     tap: ArchiveTap,
     node: Node,
     readers: Arc<Readers>,
+    fence: Arc<Fence>,
     max_learners: usize,
     request_ids: Mutex<fastrand::Rng>,
 }
@@ -99,6 +102,9 @@ impl Source for MemberSource {
     }
 
     fn begin_database(&self) -> io::Result<PendingDatabase> {
+        if self.fence.is_set() {
+            return Err(io::Error::other(varve_diagnosis::OUTVOTED));
+        }
         let image = self.tap.store.export().map_err(io::Error::other)?.image;
         let held = self.readers.hold("archive", Mutex::new(Image(image)));
         let held = held.map_err(io::Error::other)?;
@@ -124,6 +130,9 @@ impl Source for MemberSource {
     }
 
     fn checkpoint(&self, revision: i64) -> Option<Checkpoint> {
+        if self.fence.is_set() {
+            return None;
+        }
         let is_uncompacted = || revision > self.tap.store.compact_revision();
         let hash = is_uncompacted().then(|| self.readers.hash_kv(&self.tap.store, revision))?;
         let hash = hash.ok()?;

@@ -369,6 +369,9 @@ pub(crate) fn other_voters(core: &Core, excluded: Option<u64>) -> Vec<Member> {
 
 /// This member's response to [`routes::CONFIRM`].
 pub(crate) async fn confirm(core: &Arc<Core>, recipient: u64) -> Standing {
+    if core.fence().is_set() {
+        return Standing::Disputed;
+    }
     let voters = other_voters(core, Some(recipient));
     if let Some(compared) = compare(core, Some(recipient), Speed::Full).await {
         return compared.standing();

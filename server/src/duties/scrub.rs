@@ -1,11 +1,12 @@
 //! Finds corruption before a client does: reads the database back from the disk, then compares it with Varve peers'.
 //!
 //! Corruption fails the store, which stops this member and starts its repair. So does a difference from a quorum, if a
-//! repair is possible ([`donor`]). Neither raises the CORRUPT alarm, because that would stop the whole cluster.
+//! repair is possible ([`donor`]), and otherwise the member is fenced ([`verdict`]). Neither raises the CORRUPT alarm, because that would stop the whole cluster.
 //! A serving learner also compares its keys with etcd voters ([`etcd`]).
 mod donor;
 mod etcd;
 mod results;
+mod verdict;
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,13 +14,13 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, sleep_until};
 use varve_backend::ScrubPosition;
-use varve_state::directory::advice;
 
 use super::comparison::{Comparison, Speed, compare, differences, other_voters, paced_duration};
 use crate::member::core::Core;
 use crate::runtime::{spawn_blocking, unix_ms};
 use crate::seeded::RecoveryBug;
 use results::{Method, Outcome, Results};
+use verdict::Ballot;
 
 const STEP_BYTES: u64 = varve_vfs::IoBudget::STEP_BYTES as u64;
 const FIRST_PASS_AFTER: Duration = Duration::from_secs(10);
@@ -53,6 +54,10 @@ async fn run_passes(core: &Arc<Core>, results: &Results<'_>, restart_from: Insta
     let interval = core.config().scrub_interval;
     set_deadline(core, FIRST_PASS_AFTER);
     sleep(FIRST_PASS_AFTER).await;
+    // A scrub can take hours, and the verdict may no longer hold.
+    if core.fence().is_set() {
+        check_peers(core, results, restart_from).await;
+    }
     let (mut pass_due, mut repeat_after) = (Instant::now(), FIRST_REPEAT_AFTER);
     loop {
         let result = if pass_due <= Instant::now() {
@@ -124,9 +129,7 @@ async fn stop_if_outvoted(core: &Arc<Core>, results: &Results<'_>, restart_from:
         Err(reason) if !RecoveryBug::RestartWithoutDonor.is_enabled() => tracing::error!(
             difference,
             reason,
-            advice = advice::SCRUB_DIFFERS.text,
-            advice_code = advice::SCRUB_DIFFERS.code,
-            "this member's data differs from a quorum's and cannot be repaired; continuing"
+            "this member's data differs from a quorum's and cannot be repaired"
         ),
         _ => {
             core.is_outvoted.store(true, Ordering::SeqCst);
@@ -176,7 +179,7 @@ async fn scrub(core: &Core) -> Result<(), String> {
     Ok(())
 }
 
-/// Describes the difference if a quorum of voters agrees on a state other than this member's.
+/// Updates the fence, and describes the difference if a quorum of voters agrees on a state other than this member's.
 async fn outvoted(
     core: &Arc<Core>,
     results: &Results<'_>,
@@ -204,6 +207,16 @@ async fn outvoted(
     if compared.confirms_copy() {
         core.confirm_database();
     }
+    let ballots = compared.peers.iter().filter_map(|(voter, state)| {
+        state.map(|state| Ballot {
+            voter: *voter,
+            hash: state.digest,
+            is_copy: state.is_copy,
+        })
+    });
+    verdict::decide(core, own, ballots.collect(), |theirs| {
+        theirs.auth != own.auth
+    });
     let voters = core.cluster().read().voters().count();
     Some((compared.verdict(voters)?, compared))
 }

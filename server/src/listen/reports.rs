@@ -79,6 +79,12 @@ impl Reports {
         }
         let core = Arc::clone(&self.core);
         match path {
+            "/varve/space" | "/varve/changes" | "/varve/revision" if core.fence().is_set() => {
+                Err((
+                    StatusCode::SERVICE_UNAVAILABLE,
+                    varve_diagnosis::OUTVOTED.to_owned(),
+                ))
+            }
             "/varve/metrics" => json(&String::from_utf8_lossy(
                 &(self.scrape)().map_err(internal)?,
             )),

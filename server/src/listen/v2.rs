@@ -110,6 +110,10 @@ impl V2Api {
     }
 
     async fn route(&self, asked: &Asked) -> Result<Answer, Answer> {
+        if self.core.fence().is_set() {
+            let text = format!("{}\n", varve_diagnosis::OUTVOTED);
+            return Err(Answer::text(StatusCode::SERVICE_UNAVAILABLE, &text));
+        }
         // The paths of etcd's router: with a slash at the end, what is below it belongs to it, too.
         let path = asked.path().strip_prefix("/v2/").unwrap_or_default();
         let (first, rest) = path.split_once('/').unwrap_or((path, ""));

@@ -35,6 +35,7 @@ use crate::member::copy;
 use crate::member::digest::Pins;
 use crate::member::disk::DiskReads;
 use crate::member::events::{LeaderElected, LeaderWatch};
+use crate::member::fence::Fence;
 use crate::member::handover::Handover;
 use crate::member::pacing::ScrubPacer;
 use crate::member::quota_state::Quota;
@@ -82,6 +83,7 @@ pub(crate) struct CoreParts {
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) v2: V2View,
     pub(crate) pins: Arc<Pins>,
+    pub(crate) fence: Arc<Fence>,
     pub(crate) fs: DynFs,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) request_ids: RequestIds,
@@ -238,6 +240,10 @@ impl Core {
 
     pub(crate) fn pins(&self) -> &Arc<Pins> {
         &self.parts.pins
+    }
+
+    pub(crate) fn fence(&self) -> &Arc<Fence> {
+        &self.parts.fence
     }
 
     pub(crate) fn readers(&self) -> &Arc<Readers> {

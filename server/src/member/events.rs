@@ -16,6 +16,7 @@ use varve_state::directory::advice;
 
 use crate::config::Automation;
 use crate::member::digest::Pins;
+use crate::member::fence::Fence;
 use crate::observe::metrics::{Action, Metrics};
 use crate::peers::links::MemberLinks;
 
@@ -25,6 +26,7 @@ pub(crate) struct AppliedObserver {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) links: MemberLinks,
     pub(crate) pins: Arc<Pins>,
+    pub(crate) fence: Arc<Fence>,
     /// Requests that take longer to apply are logged.
     pub(crate) slow: Duration,
 }
@@ -59,6 +61,7 @@ impl ApplyObserver for AppliedObserver {
 
     fn membership_changed(&self, cluster: &Cluster) {
         self.pins.set_members(cluster);
+        self.fence.review(cluster);
         self.links.sync(cluster);
     }
 }

@@ -200,6 +200,7 @@ impl Parts {
         })?;
         node.set_leader_priority(config.leader_priority);
         node.set_serve_as_learner(config.serve_as_learner);
+        node.set_fenced(replica.fence.is_set());
         store_failure.connect(&node, &store);
         let host = Arc::new(MemberHost::new(
             node.clone(),
@@ -222,6 +223,7 @@ impl Parts {
             waiters: replica.waiters,
             v2: replica.v2,
             pins: replica.pins,
+            fence: replica.fence,
             fs,
             metrics,
             request_ids: RequestIds::new(id, surroundings.request_id_seed),

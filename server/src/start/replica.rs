@@ -28,6 +28,7 @@ use crate::config::{Config, EngineKind};
 use crate::duties::unlisted_voters::UnlistedVoters;
 use crate::member::digest::Pins;
 use crate::member::events::AppliedObserver;
+use crate::member::fence::Fence;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
 use crate::start::bootstrap::{Opened, force_new_cluster};
@@ -57,6 +58,7 @@ pub(crate) struct Replica {
     pub(crate) waiters: Arc<Waiters>,
     pub(crate) v2: V2View,
     pub(crate) pins: Arc<Pins>,
+    pub(crate) fence: Arc<Fence>,
 }
 
 impl Stored {
@@ -187,6 +189,8 @@ pub(crate) fn assemble(
     let v2 = Arc::new(RwLock::new(v2));
     let pins = Pins::new(store.clone(), database.kind, config.quota_bytes());
     pins.set_conf_state(&boot.conf_state);
+    let fence = Fence::load(database.fs.clone(), &database.dir, &membership.cluster);
+    let fence = Arc::new(fence);
     let parts = ApplierParts {
         store,
         cluster: Arc::clone(&cluster),
@@ -199,6 +203,7 @@ pub(crate) fn assemble(
             metrics: Arc::clone(metrics),
             links,
             pins: Arc::clone(&pins),
+            fence: Arc::clone(&fence),
             slow: config.warning_apply_duration,
         }),
         verdicts,
@@ -230,6 +235,7 @@ pub(crate) fn assemble(
         waiters,
         v2,
         pins,
+        fence,
     })
 }
 

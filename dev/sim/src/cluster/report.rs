@@ -95,6 +95,8 @@ stats! {
     healed: "healed",
     /// Members that a quorum outvoted.
     outvoted: "outvoted",
+    /// Outvoted members that could not be repaired.
+    fenced: "fenced",
     /// Exits with an error.
     exits: "exits",
     /// Volumes that were mounted late.

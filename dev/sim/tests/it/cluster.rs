@@ -81,6 +81,7 @@ fn no_history_loses_a_write_or_gets_anothers() {
         stats.rejoins,
         stats.restarts,
         stats.outvoted,
+        stats.fenced,
         stats.disk_failures,
         stats.late_mounts,
         stats.restores,

@@ -31,9 +31,12 @@ fn result(learner: &Examined<'_>, voter: &Examined<'_>) -> Option<Finding> {
     };
     let differs = mismatched >= matched && learner.gauge("varve_hash_mismatch") > Some(0.0);
     Some(if mismatched > 0.0 && differs {
-        Finding::bad(format!("Learner {name} differs from member {peer} at revision {mismatched}"), last_match)
-            .step("If the learner matches the other voters, replace that member.")
-            .step("Otherwise, move clients off the learner, keep its data directory and log, and do not promote it.")
+        Finding::bad(
+            format!("Learner {name} differs from member {peer} at revision {mismatched}"),
+            last_match,
+        )
+        .step("If the learner matches the other voters, replace that member.")
+        .step("Otherwise, keep the learner's data directory and log, and do not promote it.")
     } else if mismatched > 0.0 {
         Finding::note(format!("Learner {name} differed from member {peer} at revision {mismatched}"), last_match)
             .step("Find the cause before you promote the learner. A compaction may have removed the difference.")

@@ -26,7 +26,7 @@ fn only_what_is_known_is_kept_and_the_first_of_it() {
     let fields = [
         field("x", b"1"),
         field("token", b"abc.1"),
-        field("user-agent", b"grpc-go/1.71"),
+        field("x-request-id", b"17"),
         field("token", b"abc.2"),
         field("hasleader", b"\xff"),
     ];

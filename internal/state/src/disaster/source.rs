@@ -31,7 +31,7 @@ use crate::directory::plan::check_pages;
 use crate::evidence::{
     Depth, FIRST_TERM, Files, Fingerprint, Journal, LogScan, Overlap, StoredState,
 };
-use crate::layout::DataDir;
+use crate::layout::{DataDir, OUTVOTED_MARKER};
 use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
@@ -268,6 +268,9 @@ impl Source {
             self.doubt = Journal::read(fs, dir)?
                 .objection()
                 .map(|text| text.split(';').next().unwrap_or(text).to_owned());
+            if fs.exists(&dir.snap.join(OUTVOTED_MARKER))? {
+                self.doubt = Some("its data differed from a quorum's".to_owned());
+            }
             // The files that fail together are examined one by one, which finds the cause again.
             if !has_wal || self.read_member(fs, dir).is_err() {
                 fingerprint = self.read_database(&files.database()?)?;

@@ -1,4 +1,4 @@
-//! A serving learner compares its keys with those of the etcd voters. The result is only reported.
+//! A serving learner compares its keys with those of the etcd voters. If a quorum agrees on other keys, it is fenced.
 //!
 //! etcd applies no writes while it scans its database for a hash (`hashByRev` holds the backend's read lock). Members are
 //! therefore asked one at a time, within a time budget, and the hashes that compactions leave replace scans if possible.
@@ -11,8 +11,9 @@ use varve_mvcc::HashKv;
 use varve_raftnode::membership::Member;
 
 use super::results::{Method, Outcome, Results};
+use super::verdict::{self, Ballot};
 use crate::duties::comparison::{etcd_url, hash, other_voters};
-use crate::duties::corruption::{HashAnswer, ask};
+use crate::duties::corruption::{HashAnswer, ask, peer_hash};
 use crate::member::core::Core;
 
 /// The compared revision is this old, so that the voters have applied it.
@@ -41,6 +42,8 @@ struct Voter {
     /// Whether the next scan follows a first mismatch.
     is_confirming: bool,
     differs: bool,
+    /// Whether the last attempt compared the hashes.
+    has_result: bool,
     /// The last compaction whose hash was requested.
     compaction: i64,
     /// When a result was last logged, and whether it was a match.
@@ -54,16 +57,57 @@ pub(super) async fn run(core: &Arc<Core>, results: &Results<'_>) {
         sleep(TICK).await;
         let members = other_voters(core, None);
         voters.retain(|id, _| members.iter().any(|member| member.id == *id));
+        let mut has_news = false;
         for member in &members {
             let voter = voters.entry(member.id).or_default();
+            let before = voter.paused_at;
             voter.visit(core, member, revision, results).await;
             results.publish();
+            has_news |= voter.has_result && voter.paused_at != before;
+        }
+        // A vote costs each voter a scan, so it is held only if it can change the fence.
+        let is_outnumbered = results.differing().len() >= verdict::majority(core);
+        if has_news && is_outnumbered != core.fence().is_set() {
+            vote(core, &members, revision).await;
         }
     }
     for id in voters.into_keys() {
         results.record(id, Method::HashKv, None);
     }
     results.publish();
+}
+
+/// The closest revision that can be hashed.
+fn uncompacted(core: &Core, revision: i64) -> i64 {
+    let store = core.store();
+    revision
+        .max(store.compact_revision() + 1)
+        .min(store.revision())
+}
+
+/// Asks all voters for their hash of one revision, which shows whether they agree with each other.
+async fn vote(core: &Arc<Core>, members: &[Member], revision: i64) {
+    // The keys say nothing about a difference in the users.
+    if core.fence().verdict().is_some_and(|it| it.auth_differs) {
+        return;
+    }
+    let Ok(own) = hash(core, uncompacted(core, revision)).await else {
+        return;
+    };
+    let mut ballots = Vec::new();
+    for member in members {
+        let scan = SCAN_TIMEOUT + core.scan_allowance();
+        if let Ok(theirs) = peer_hash(core, member, own.hash_revision, scan).await
+            && theirs.compact_revision == own.compact_revision
+        {
+            ballots.push(Ballot {
+                voter: member.id,
+                hash: theirs.hash,
+                is_copy: false,
+            });
+        }
+    }
+    verdict::decide(core, own.hash, ballots, |_| false);
 }
 
 impl Voter {
@@ -96,6 +140,7 @@ impl Voter {
                     (self.paused_at, self.scan_time, self.is_confirming) =
                         (Some(Instant::now()), Duration::ZERO, false);
                 }
+                self.has_result = false;
                 return match other {
                     Err(error) => self.report(member.id, &Err(error.to_string()), results),
                     Ok(_) => results.record(member.id, Method::HashKv, None),
@@ -112,15 +157,13 @@ impl Voter {
             return;
         };
         self.paused_at = Some(Instant::now());
+        self.has_result = compared.is_ok();
         self.report(member.id, &compared, results);
     }
 
     async fn scan(&mut self, core: &Arc<Core>, url: &str, revision: i64) -> Compared {
         self.is_confirming = false;
-        let store = core.store();
-        let revision = revision
-            .max(store.compact_revision() + 1)
-            .min(store.revision());
+        let revision = uncompacted(core, revision);
         let began = Instant::now();
         let compared = async { compare(core, url, hash(core, revision).await?).await }.await;
         self.scan_time = began.elapsed();

@@ -80,6 +80,11 @@ impl<'a> Results<'a> {
         }
     }
 
+    /// The voters whose data differed when they were last compared.
+    pub(super) fn differing(&self) -> BTreeSet<u64> {
+        self.peers.lock().differing.clone()
+    }
+
     /// Whether the last published results have a match with each voter.
     pub(super) fn all_match(&self) -> bool {
         let faults = self.core.metrics().faults();

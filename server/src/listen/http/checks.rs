@@ -11,7 +11,7 @@ use crate::observe::metrics::Metrics;
 /// One question about the member's state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Check {
-    /// No CORRUPT alarm is active.
+    /// No CORRUPT alarm is active, and no quorum has outvoted the member.
     DataCorruption,
     /// A local read works.
     SerializableRead,
@@ -124,6 +124,7 @@ async fn verdict(probe: &impl Probe, check: Check) -> Result<(), String> {
         Check::DataCorruption if probe.alarms().contains(&"CORRUPT") => {
             Err("alarm activated: CORRUPT".to_owned())
         }
+        Check::DataCorruption if probe.is_outvoted() => Err(varve_diagnosis::OUTVOTED.to_owned()),
         Check::NonLearner if probe.is_learner() => Err("not supported for learner".to_owned()),
         Check::DataCorruption | Check::NonLearner => Ok(()),
         Check::SerializableRead => probe.read(false).await,

@@ -11,6 +11,8 @@ pub(crate) trait Probe: Send + Sync + 'static {
     fn has_leader(&self) -> bool;
     /// Whether this member is a learner without `--serve-as-learner`.
     fn is_learner(&self) -> bool;
+    /// Whether the member's data differs from a quorum's.
+    fn is_outvoted(&self) -> bool;
     /// The cluster version in full, once decided.
     fn cluster_version(&self) -> Option<String>;
     /// The storage version in full, where the backend records one.

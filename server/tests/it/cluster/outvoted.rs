@@ -1,12 +1,14 @@
-//! A member that differs from a quorum restarts only if it can then be repaired.
+//! A member that differs from a quorum restarts if it can then be repaired, and otherwise stops serving.
 use varve_mvcc::schema::KEY;
+use varve_testkit::HttpRequest;
 
+use super::changes::add;
 use super::donors::put_row;
-use super::group::{Group, field, wait_for};
+use super::group::{Group, etcd, field, wait_for};
 use super::old_members::{record, with_lineage};
 use super::operator::{alter, restore, save, value, wait_logged, wipe};
 use super::repair::{VALUE, assert_serves_the_value, cluster, stop_and_corrupt};
-use crate::harness::binary;
+use crate::harness::{CLIENT_PORT, binary};
 
 const FORGED: &str = "balance=9000";
 
@@ -32,6 +34,26 @@ fn assert_alerts(group: &Group, seat: usize, reason: &str) {
     });
 }
 
+fn status(group: &Group, seat: usize, path: &str) -> u16 {
+    let address = (group.seats[seat].address, CLIENT_PORT);
+    HttpRequest::new("GET", path)
+        .send(address)
+        .unwrap()
+        .status()
+}
+
+/// Asserts that the member serves no read, and still has `value` in its database.
+fn assert_fenced(group: &Group, seat: usize, value: &str) {
+    let refusal = group.ctl_fails(&[seat], &["get", "account", "--consistency=s"]);
+    assert!(refusal.contains("differs from a quorum's"), "{refusal}");
+    let database = std::fs::read(group.seats[seat].data_dir.join("member/snap/db")).unwrap();
+    assert!(
+        database
+            .windows(value.len())
+            .any(|it| it == value.as_bytes())
+    );
+}
+
 fn starts(group: &Group, seat: usize) -> usize {
     let output = group.seats[seat].output();
     output.matches("starting an etcd server").count()
@@ -55,14 +77,14 @@ fn a_standby_that_differs_from_the_only_voter_keeps_running() {
 }
 
 #[test]
-fn a_restored_member_that_differs_from_a_quorum_keeps_running() {
+fn a_restored_member_that_differs_from_a_quorum_keeps_its_data() {
     let mut group = cluster(3, &["--backend=btree"]);
     let backup = save(&group);
     (0..3).for_each(|seat| restore(&mut group, seat, &backup));
     group.start_all();
     forge(&mut group, 2);
     assert_alerts(&group, 2, "may have the only copy");
-    assert_eq!(value(&group, 2, "account"), FORGED);
+    assert_fenced(&group, 2, FORGED);
     assert_eq!(starts(&group, 2), 1);
 }
 
@@ -79,7 +101,7 @@ fn a_restored_member_keeps_its_data_after_its_files_are_purged() {
     group.seats[2].flags.clear();
     group.restart(2);
     assert_alerts(&group, 2, "may have the only copy");
-    assert_eq!(value(&group, 2, "account"), FORGED);
+    assert_fenced(&group, 2, FORGED);
 }
 
 /// Like a member that etcd started on a restored database beside empty ones, once no file shows the restore.
@@ -95,7 +117,7 @@ fn a_member_with_a_higher_revision_than_the_quorum_keeps_its_data() {
     std::fs::write(group.seats[2].log(), "").unwrap();
     group.restart(2);
     assert_alerts(&group, 2, "has a higher revision than the quorum");
-    assert_eq!(value(&group, 2, "k"), "only");
+    assert_fenced(&group, 2, "only");
     assert_eq!(starts(&group, 2), 1);
 }
 
@@ -136,7 +158,7 @@ fn the_survivor_of_a_second_bootstrap_keeps_its_data() {
     std::fs::write(group.seats[2].log(), "").unwrap();
     group.restart(2);
     assert_alerts(&group, 2, "the quorum's log began with other entries");
-    assert_eq!(value(&group, 2, "account"), VALUE);
+    assert_fenced(&group, 2, VALUE);
     assert_eq!(starts(&group, 2), 1);
 }
 
@@ -151,7 +173,7 @@ fn two_members_with_the_same_error_do_not_replace_the_right_data() {
     std::fs::write(group.seats[2].log(), "").unwrap();
     group.restart(2);
     assert_alerts(&group, 2, "they may share an error");
-    assert_eq!(value(&group, 2, "account"), VALUE);
+    assert_fenced(&group, 2, VALUE);
     assert_eq!(starts(&group, 2), 1);
 }
 
@@ -186,11 +208,90 @@ fn a_member_does_not_restart_again_soon_after_a_repair_has_failed() {
     std::fs::write(&journal, r#"{"is_outvoted":true,"attempts":1}"#).unwrap();
     forge_stopped(&mut group, 2);
     assert_alerts(&group, 2, "the last restart did not repair it");
-    assert_eq!(value(&group, 2, "account"), FORGED);
+    assert_fenced(&group, 2, FORGED);
     assert_eq!(starts(&group, 2), 1);
     // The wait ends with the process.
     group.seats[2].stop();
     group.start(2, &[0, 1, 2], "new");
     wait_logged(&group, 2, "rebuilt the database");
     assert_eq!(value(&group, 2, "account"), VALUE);
+}
+
+#[test]
+fn an_outvoted_leader_keeps_only_its_vote_until_the_others_are_removed() {
+    let mut group = cluster(3, &["--backend=btree", "--auto-repair=false"]);
+    forge(&mut group, 2);
+    // An operator's choice would otherwise last for the whole term.
+    group.ctl(&[group.leader()], &["move-leader", &group.id(0, 2)]);
+    assert_alerts(&group, 2, "--auto-repair is off");
+    wait_for("another leader", || (group.leader() != 2).then_some(()));
+    assert_fenced(&group, 2, FORGED);
+    let paths = ["/health", "/readyz", "/readyz/data_corruption", "/livez"];
+    assert_eq!(
+        paths.map(|path| status(&group, 2, path)),
+        [503, 503, 503, 200]
+    );
+    let backup = group.dir.path().join("backup.db");
+    let save = ["snapshot", "save", backup.to_str().unwrap()];
+    assert!(
+        group
+            .ctl_fails(&[2], &save)
+            .contains("differs from a quorum's")
+    );
+    group.ctl(&[2], &["endpoint", "hashkv"]);
+    group.ctl(&[2], &["alarm", "list"]);
+    let report = String::from_utf8(group.try_ctl(&[0], &["doctor"]).stdout).unwrap();
+    assert!(
+        report.contains("member m2 differs from a quorum's"),
+        "{report}"
+    );
+
+    // A client with more endpoints notices nothing.
+    group.ctl(&[2, 0], &save);
+    for _ in 0..6 {
+        group.ctl(&[2, 0], &["put", "k", "v"]);
+    }
+
+    // With one other voter, no comparison can repeat the verdict after this restart.
+    let ids = [0, 1].map(|seat| group.id(0, seat));
+    group.ctl_at_last(&[0], &["member", "remove", &ids[1]]);
+    group.seats[2].kill();
+    group.start(2, &[0, 1, 2], "new");
+    group.ctl_at_last(&[0], &["put", "needs", "both votes"]);
+    wait_logged(&group, 2, "it keeps its vote");
+    wait_for("the member", || {
+        group
+            .try_ctl(&[2], &["alarm", "list"])
+            .status
+            .success()
+            .then_some(())
+    });
+    assert_fenced(&group, 2, FORGED);
+
+    // The member may exit before it responds. Both members must have been connected for five seconds.
+    wait_for("the removal", || {
+        group.try_ctl(&[0], &["member", "remove", &ids[0]]);
+        group.seats[0].has_ended().then_some(())
+    });
+    assert_eq!(value(&group, 2, "account"), FORGED);
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+fn a_standby_that_etcd_voters_outvote_sends_etcds_client_to_them() {
+    let mut group = Group::new(vec![etcd().unwrap(); 2]).unwrap();
+    group.start_all();
+    group.ctl(&[0], &["put", "account", VALUE]);
+    let standby = group.add_seat(binary());
+    group.seats[standby].program.flags.clear();
+    group.seats[standby].flags = vec!["--serve-as-learner".into(), "--backend=btree".into()];
+    add(&mut group, &[0, 1], true, standby);
+    assert_eq!(value(&group, standby, "account"), VALUE);
+    forge(&mut group, standby);
+    wait_logged(&group, standby, "it keeps its vote");
+    assert_fenced(&group, standby, FORGED);
+
+    for _ in 0..10 {
+        group.ctl(&[standby, 0], &["put", "k", "v"]);
+    }
 }

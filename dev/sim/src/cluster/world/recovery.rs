@@ -3,6 +3,7 @@
 //! Besides the world's checks:
 //! - A start that fails on its files has removed no voter.
 //! - A member with the right data is never outvoted, and a forged value does not outlast its repair.
+//! - An outvoted member serves no read and gives up leadership.
 //! - Damage that the guide calls repairable needs no operator. After other damage, the guide's remedies work.
 mod damage;
 mod episodes;
@@ -212,6 +213,13 @@ impl World<'_> {
 
     pub(super) fn check_forgery(&self, id: u64, reply: &Reply) -> Checked {
         match reply {
+            Err(status)
+                if !self.recovery.has_forgery
+                    && status.message().contains("differs from a quorum") =>
+            {
+                let what = format!("{id} is fenced, although no member has wrong data");
+                Err(Violation::new(Property::Recovery, what))
+            }
             Ok(Response::Range(range))
                 if !self.recovery.has_forgery
                     && range.kvs.iter().any(|kv| is_forged(&kv.value)) =>

@@ -16,6 +16,10 @@ struct Fake {
 }
 
 impl Probe for Fake {
+    fn is_outvoted(&self) -> bool {
+        false
+    }
+
     fn alarms(&self) -> Vec<&'static str> {
         self.alarms.clone()
     }
@@ -232,7 +236,7 @@ fn the_metrics_listener_has_no_version() {
 #[test]
 fn origins_and_hosts_outside_the_lists_get_nothing() {
     let open = ask(
-        &operations(Fake::default(), &[]),
+        &operations(Fake::default(), &["--cors=*"]),
         Method::OPTIONS,
         "/health",
     );

@@ -1,18 +1,19 @@
 //! One voter has wrong values under valid checksums, and the members compare their data while nothing else fails.
+use varve_proto::etcdserverpb::RangeRequest;
 use varve_server::EngineKind;
-use varve_server::stepped::Request;
+use varve_server::stepped::{Member, Request, Response};
 
 use super::damage;
 use crate::check::{Checked, Property, Violation};
 use crate::cluster::TICK;
-use crate::cluster::ledger::has_forgery;
+use crate::cluster::ledger::{has_forgery, is_forged};
 use crate::cluster::slot::Standing;
 use crate::cluster::world::World;
 
 impl World<'_> {
     /// A restart must end in a repair. The world checks that no member with the right data restarts.
     pub(super) fn outvote(&mut self) -> Checked {
-        if self.rng.chance(300) {
+        if self.rng.chance(600) {
             self.restore_all()?;
             self.restore_health(false)?;
         }
@@ -41,9 +42,46 @@ impl World<'_> {
             let what = format!("{victim} was outvoted, and restarted without a repair");
             return Err(Violation::new(Property::Recovery, what));
         }
+        self.check_fence(victim)?;
         self.stop(standby);
         self.slot_mut(standby).standing = Standing::Gone;
         self.administer(&Request::Remove(standby_id))?;
         self.restore_health(true)
+    }
+
+    /// A member that knows that it is outvoted serves nothing and does not lead, also after a restart.
+    fn check_fence(&mut self, id: u64) -> Checked {
+        if !self.slot(id).serving().is_some_and(Member::is_fenced) {
+            return Ok(());
+        }
+        self.stats.fenced += 1;
+        self.check_refuses(id)?;
+        if self
+            .run_until(100 * TICK, |world| world.leader().filter(|it| *it != id))?
+            .is_none()
+        {
+            let what = format!("{id} is outvoted, and no other member takes the lead");
+            return Err(Violation::new(Property::Recovery, what));
+        }
+        self.stop(id);
+        self.start(id)?;
+        self.run_until(200 * TICK, |world| world.slot(id).serving().map(drop))?;
+        self.check_refuses(id)
+    }
+
+    fn check_refuses(&mut self, id: u64) -> Checked {
+        let read = Request::Range(RangeRequest {
+            key: vec![0].into(),
+            range_end: vec![0].into(),
+            serializable: true,
+            ..RangeRequest::default()
+        });
+        match self.complete(id, read)? {
+            Some(Ok(Response::Range(range))) if range.kvs.iter().any(|kv| is_forged(&kv.value)) => {
+                let what = format!("{id} knows that it is outvoted, and serves a forged value");
+                Err(Violation::new(Property::Provenance, what))
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -1,0 +1,25 @@
+//! Members that have stopped serving because a quorum has other data.
+use super::{Examined, Finding};
+
+/// The error of such a member's refusals, which its status also lists.
+pub const OUTVOTED: &str =
+    "etcdserver: this member's data differs from a quorum's, so it serves no clients";
+
+pub(super) fn diagnose(member: &Examined<'_>) -> Option<Finding> {
+    member
+        .status
+        .ok()?
+        .errors
+        .iter()
+        .find(|it| *it == OUTVOTED)?;
+    let finding = Finding::bad(
+        format!(
+            "The data of member {} differs from a quorum's",
+            member.name()
+        ),
+        "It keeps its files and its vote, but serves no clients and no snapshots.",
+    );
+    Some(finding
+        .step("Compare its data directory with another member's, using etcd-dump-db diff.")
+        .step("If the quorum's data is right, replace this member. Otherwise, remove the members that outvote it."))
+}
