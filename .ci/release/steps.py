@@ -71,6 +71,7 @@ STEPS = [
     on_source("test_lsm", PROGRAMS, SUITES),
     on_source("cluster_long", PROGRAMS, CLUSTER_SUITES),
     on_source("examples", PROGRAMS, PAGE_RUNNER, CRATE_PAGES, pages("embedding")),
+    on_source("released_programs", PROGRAMS, PAGE_RUNNER, PREVIOUS, Paths(("CHANGELOG.md",))),
     on_packages("suite_long", only(".ci/suite*")),
     on_source("macos", PROGRAMS, SUITES, CROSS_BUILD),
     on_source("sim", PROGRAMS, only("dev/sim/*", WATCHDOG)),

@@ -64,8 +64,7 @@ pub use pair::{Event, Pair};
 pub use revision::Revision;
 pub use watch::WatchOptions;
 
-// The released paths of these items. `.ci/run api` sets `api_check`, so that it still sees them.
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub use store::{
     ALL_WATCHERS, CompactionStep, Comparison, HashKv, KeyField, Lease, LeaseCheckpoint,
     LeaseCounts, LeaseHandover, LeaseInfo, Lessor, Located, MAX_LEASE_TTL_SECONDS, Publish,

@@ -74,8 +74,7 @@ pub mod transport {
         PeerUrl, Peers, ReceiveError, Scheme, encode_message,
     };
 }
-// The released paths of these items. `.ci/run api` sets `api_check`, so that it still sees them.
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub use transport::{
     AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download, Frame,
     HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody, PeerClient,

@@ -93,8 +93,7 @@ pub mod advanced {
     pub use crate::observe::logging::init as init_logging;
     pub use crate::run::{repair_is_scheduled, restart_may_help, run};
 }
-// The released paths of these items. `.ci/run api` sets `api_check`, so that it still sees them.
-#[cfg_attr(not(api_check), doc(hidden))]
+#[doc(hidden)]
 pub use advanced::{
     Access, Archive, ArchiveConfig, ArchiveError, AuthConfig, AutoCompaction, Chain, Changes,
     CompatVersion, ConfigError, ConsoleMode, CorruptionChecks, Discovery, Environment, FATAL,

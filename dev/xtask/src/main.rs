@@ -29,6 +29,7 @@ const USAGE: &str = "usage: cargo xtask <command>
   pages --examples   try only the examples
   pages --guide      try only the guide
   pages NAME         try the commands of the guide's pages with NAME in their names, and show what they print
+  programs COMMIT    build and run the examples and documented programs of that release against this tree
   reference          write the guide's pages about flags, from what the programs know of themselves
   reference --check  fail when they are not what this would write
   tidy               check the rules that the compiler does not know";
@@ -47,6 +48,7 @@ fn main() -> ExitCode {
         ["pages", "--examples"] => pages::check_examples(&root),
         ["pages", "--guide"] => pages::check_guide(&root, None),
         ["pages", name] => pages::check_guide(&root, Some(name)),
+        ["programs", commit] => pages::check_released(&root, commit),
         ["reference"] => reference::write(&root),
         ["reference", "--check"] => reference::check(&root),
         ["tidy"] => tidy::run(&root),

@@ -5,6 +5,7 @@ mod blocks;
 mod example;
 mod examples;
 mod guide;
+mod released;
 mod server;
 mod session;
 
@@ -22,6 +23,11 @@ pub(crate) fn check(root: &Path) -> Result<String> {
 /// Builds and runs the crates' first examples.
 pub(crate) fn check_examples(root: &Path) -> Result<String> {
     examples::check(root, &target_directory()?)
+}
+
+/// Builds and runs the documented programs of the release `commit`.
+pub(crate) fn check_released(root: &Path, commit: &str) -> Result<String> {
+    released::check(root, &target_directory()?, commit)
 }
 
 /// Runs the guide's commands. With `name`, runs only the pages whose names contain it, and prints their output.

@@ -1,6 +1,6 @@
 //! Continuous archiving and point-in-time recovery of a Raft log.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! A [`Recorder`] collects the entries that a member applies. An [`Archiver`] uploads them to a [`Repository`] with
 //! periodic base snapshots, reads them back, and prunes expired objects. [`Archive`] groups the stored timelines into

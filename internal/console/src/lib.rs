@@ -1,7 +1,7 @@
 //! A web console for etcd and Varve clusters: member health, a key browser with history, live changes, leases, space
 //! usage, load, slow requests, watchers and undo.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! [`Console`] handles HTTP requests, and [`serve`] runs it on a listener. It reads cluster data through the v3 API with
 //! the signed-in user's permissions. A [`Source`] provides the metrics and reports of one member. The only background

@@ -1,6 +1,6 @@
 //! The rules that judge a cluster's health, shared by `varvectl doctor` and the web console.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! [`diagnose`] turns the members' status responses and [`Metrics`] into [`Finding`]s. The crate does no I/O.
 //!

@@ -1,6 +1,6 @@
 //! The tools that read a member's files: `varveutl` and the dump tools. They never talk to a cluster.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! The hidden items are an internal interface to `varve-tools`, which has the binaries, and may change in any release.
 //!

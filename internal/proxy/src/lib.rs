@@ -1,6 +1,6 @@
 //! Proxies for an etcd or Varve cluster. They use only its network APIs, and know nothing of storage or Raft.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 #![forbid(unsafe_code)]
 
 pub mod grpc;

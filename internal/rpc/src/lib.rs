@@ -1,6 +1,6 @@
 //! The gRPC transport of Varve's server and proxies: listeners, HTTP/2 and HTTP/1 connections, and message framing.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! The transport implements no service. It passes each call to a [`Services`] implementation as a [`Method`], a
 //! [`RequestCtx`] and the request's bytes, and passes other HTTP requests on the same port to an [`HttpHandler`].

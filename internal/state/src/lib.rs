@@ -1,6 +1,6 @@
 //! The data directory of a Varve member.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! The crate opens, examines and repairs the files of the state machine in `varve-machine`. It also creates a
 //! data directory from a snapshot ([`create`]), an archive ([`restore_archive`]) or a stopped member ([`Standby`]). It

@@ -1,6 +1,6 @@
 //! Parses the values of etcd's flags as its Go libraries do: booleans, integers, durations and URLs.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! ```
 //! use std::time::Duration;

@@ -1,6 +1,6 @@
 //! The logs, shared metrics, traces and profiles of Varve's server and proxies.
 //!
-//! **This crate is internal to Varve.** Its released items keep working, but it is not designed for other programs.
+//! **This crate is internal to Varve.** It can change in any release.
 #![forbid(unsafe_code)]
 
 mod grpc;

@@ -105,9 +105,9 @@ fn includes_readme(source: &str) -> bool {
         .any(|line| line.starts_with("#![") && line.contains("README.md"))
 }
 
-fn write_project(root: &Path, project: &Path, programs: &[Program], endpoint: &str) -> Result<()> {
+/// Makes `project` a workspace of `members` that builds as this one does.
+pub(super) fn write_workspace(root: &Path, project: &Path, members: &[&str]) -> Result<()> {
     let manifest = fs::read_to_string(root.join("Cargo.toml"))?;
-    let members: Vec<&str> = programs.iter().map(|program| &*program.name).collect();
     let mut workspace = format!("[workspace]\nresolver = \"3\"\nmembers = {members:?}\n");
     workspace += &dev_profile(&manifest);
     // Only third-party crates can be reused from the workspace's build, and the examples need no speed.
@@ -124,7 +124,12 @@ fn write_project(root: &Path, project: &Path, programs: &[Program], endpoint: &s
         &fs::read_to_string(root.join("Cargo.lock"))?,
     )?;
     let toolchain = fs::read_to_string(root.join("rust-toolchain.toml"))?;
-    write(&project.join("rust-toolchain.toml"), &toolchain)?;
+    write(&project.join("rust-toolchain.toml"), &toolchain)
+}
+
+fn write_project(root: &Path, project: &Path, programs: &[Program], endpoint: &str) -> Result<()> {
+    let members: Vec<&str> = programs.iter().map(|program| &*program.name).collect();
+    write_workspace(root, project, &members)?;
     for program in programs {
         let directory = project.join(&program.name);
         let manifest = format!(
@@ -160,7 +165,7 @@ fn dev_profile(manifest: &str) -> String {
 }
 
 /// Writes a file unless it has this content: what did not change is not built again.
-fn write(path: &Path, text: &str) -> Result<()> {
+pub(super) fn write(path: &Path, text: &str) -> Result<()> {
     if fs::read_to_string(path).is_ok_and(|old| old == text) {
         return Ok(());
     }
