@@ -130,6 +130,22 @@ impl<S: Storage> RaftLog<S> {
         }
     }
 
+    /// The part of `range` that must be read to find a conf change, or `None` if the storage knows of one.
+    pub(crate) fn conf_change_candidates(&self, range: Range<Index>) -> Option<Range<Index>> {
+        let stable_end = range.end.min(self.unstable.offset());
+        if stable_end <= range.start {
+            return Some(range);
+        }
+        match self
+            .storage
+            .has_conf_change(range.start.get()..stable_end.get())
+        {
+            Some(true) => None,
+            Some(false) => Some(stable_end..range.end),
+            None => Some(range),
+        }
+    }
+
     /// The term of an entry; `None` if it is not in the log.
     pub(crate) fn known_term(&self, index: Index) -> StorageResult<Option<Term>> {
         match self.term(index) {

@@ -95,6 +95,12 @@ pub trait Storage {
         Ok(())
     }
 
+    /// Whether `range` contains a conf change, if that is known without reading the entries. With `None`, the node reads
+    /// all unapplied entries before each campaign.
+    fn has_conf_change(&self, _range: Range<u64>) -> Option<bool> {
+        None
+    }
+
     /// Returns the term at `index`, which can range from one before [`Storage::first_index`] to
     /// [`Storage::last_index`].
     ///

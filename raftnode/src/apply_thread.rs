@@ -18,6 +18,7 @@ use varve_snap::Snapshotter;
 
 use crate::error::RequestError;
 use crate::event::{ApplyJob, Event};
+use crate::log_store::{LogStore, wal_bytes};
 use crate::mailbox::{Mailbox, Outside};
 use crate::snapshotter::Job as SnapshotJob;
 use crate::state_machine::{Fatal, PendingExport, Reconfigure, StateMachine, Transport};
@@ -41,7 +42,13 @@ pub(crate) struct ApplyWork {
     pub(crate) snapshotter: Snapshotter,
     pub(crate) snapshot_jobs: Arc<Mailbox<SnapshotJob>>,
     pub(crate) snapshot_count: u64,
+    pub(crate) snapshot_bytes: u64,
     pub(crate) snapshot_index: u64,
+    /// The size of the last snapshot's data.
+    pub(crate) snapshot_data_bytes: u64,
+    /// The WAL bytes of the entries that were applied after `snapshot_index`.
+    pub(crate) bytes_since_snapshot: u64,
+    pub(crate) log: LogStore,
     pub(crate) conf_state: ConfState,
 }
 
@@ -184,18 +191,30 @@ impl ApplyWork {
         self.published.withheld.store(withheld, Ordering::Relaxed);
         self.published.applied.advance(last.index);
         let since = last.index - self.snapshot_index;
+        self.bytes_since_snapshot += entries.iter().map(wal_bytes).sum::<u64>();
+        let is_long = since > self.snapshot_count
+            || self.bytes_since_snapshot >= self.snapshot_bytes.max(self.snapshot_data_bytes);
         // Each retry waits for one more entry than the last.
         let is_retry_due =
             (1..=since).contains(&self.published.postponed_snapshots.load(Ordering::Relaxed));
         // During a replay, the state is ahead of the entry, so a snapshot would mix two positions.
         let is_due = since > 0
-            && (since > self.snapshot_count || is_retry_due || self.state_machine.wants_snapshot())
+            && (is_long || is_retry_due || self.state_machine.wants_snapshot())
             && last.index >= self.state_machine.first_snapshot_index();
         // Only a restore writes a snapshot in the first term, which is how recovery recognizes one.
         if last.term > 1 && is_due {
             self.start_snapshot(last.index, last.term)?;
         }
         Ok(())
+    }
+
+    /// Counts the log from the snapshot at `index`, whose data has `data_bytes`.
+    pub(crate) fn count_from(&mut self, index: u64, data_bytes: usize) {
+        (self.snapshot_index, self.bytes_since_snapshot) = (index, 0);
+        self.snapshot_data_bytes = data_bytes as u64;
+        let state_bytes = self.state_machine.size_bytes();
+        self.log
+            .set_state_bytes(state_bytes.max(self.snapshot_data_bytes));
     }
 
     fn start_snapshot(&mut self, index: u64, term: u64) -> Result<(), Fatal> {
@@ -205,7 +224,7 @@ impl ApplyWork {
             index,
             term,
         };
-        self.snapshot_index = index;
+        self.count_from(index, pending.data.len());
         let job = SnapshotJob::Save {
             snapshot: Snapshot {
                 data: Some(pending.data),
@@ -240,7 +259,7 @@ impl ApplyWork {
         tracing::info!(index, term, "applying snapshot");
         self.state_machine.restore(snapshot, &database)?;
         self.conf_state.clone_from(conf_state);
-        self.snapshot_index = *index;
+        self.count_from(*index, snapshot.data.as_deref().map_or(0, <[u8]>::len));
         self.published.applied_term.store(*term, Ordering::SeqCst);
         self.published.applied.advance(*index);
         tracing::info!(index, term, "applied snapshot");

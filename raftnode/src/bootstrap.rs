@@ -1,6 +1,7 @@
 //! From a directory to a member that can start: a new log, or what an earlier run left.
 //!
 //! Runs before any thread. Source of the order of steps: etcd `server/etcdserver/bootstrap.go`.
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use varve_wal::outline::{End, Outline, Tail};
 use varve_wal::{Appender, Wal, WalOptions};
 
 use crate::error::{Error, Result};
-use crate::log_store::LogStore;
+use crate::log_store::{Loader, LogStore};
 use crate::membership::{Member, cluster_id, to_json};
 
 mod force_new;
@@ -184,14 +185,6 @@ impl Bootstrapped {
     pub fn skip_applied(&mut self, index: u64, conf_state: ConfState, data: Bytes) -> Result<()> {
         let out_of_range = |e| Error::Raft(format!("applied index {index}: {e}"));
         let term = self.log.term(index).map_err(out_of_range)?;
-        let remaining = index + 1..self.last_index() + 1;
-        let entries = if remaining.is_empty() {
-            Vec::new()
-        } else {
-            self.log
-                .entries(remaining, u64::MAX)
-                .map_err(out_of_range)?
-        };
         self.note_committed(index);
         let snapshot = Snapshot {
             data: Some(data),
@@ -201,7 +194,7 @@ impl Bootstrapped {
                 term,
             },
         };
-        self.log = LogStore::new(snapshot.clone(), self.hard_state, entries);
+        self.log.skip_to(snapshot.clone());
         self.snapshot = Some(snapshot);
         self.snapshot_index = index;
         self.conf_state = conf_state;
@@ -217,10 +210,17 @@ impl Bootstrapped {
         (self.configured_at, self.conf_state) = (Some(index), conf_state);
     }
 
-    /// The entries after the snapshot that pass `test`, including uncommitted ones.
+    /// The conf changes after the snapshot that pass `test`, including uncommitted ones.
     #[doc(hidden)]
-    pub fn entries_where(&self, test: impl Fn(&Entry) -> bool) -> Vec<Entry> {
-        self.log.entries_where(test)
+    pub fn conf_changes_where(&self, test: impl Fn(&Entry) -> bool) -> Vec<Entry> {
+        self.log.conf_changes_where(test)
+    }
+
+    /// The entries after the snapshot that are within `range`, including uncommitted ones. Most are read from the WAL, and
+    /// share large buffers, so copy the data of those that you keep.
+    #[doc(hidden)]
+    pub fn entries(&self, range: Range<u64>) -> impl Iterator<Item = Result<Entry>> {
+        self.log.stream(&self.fs, &self.wal_dir, range)
     }
 
     /// Marks entries up to `index` as committed, because the durable state contains them. The commit index in the
@@ -317,8 +317,8 @@ pub fn create(
     Ok(boot)
 }
 
-/// Loads the newest snapshot recorded in the WAL and the entries after it. As in etcd, a torn tail is repaired
-/// once.
+/// Loads the newest snapshot recorded in the WAL, and checks the entries after it. Committed entries stay on disk until
+/// the node replays them, so the memory does not depend on the WAL's size. As in etcd, a torn tail is repaired once.
 ///
 /// # Errors
 /// The WAL or the snapshot is unusable. WAL corruption is reported with its file and offset, and is left unchanged.
@@ -344,20 +344,6 @@ pub fn open_with_durable_state(
     snap_dir: &Path,
     options: WalOptions,
     is_durable: impl Fn(u64) -> bool,
-) -> Result<Bootstrapped> {
-    open_filtered(fs, wal_dir, snap_dir, options, &is_durable, None)
-}
-
-/// Like [`open_with_durable_state`]. With `needs_data`, only the entries that pass it keep their data, and no node may
-/// start from the result.
-#[doc(hidden)]
-pub fn open_filtered(
-    fs: &DynFs,
-    wal_dir: &Path,
-    snap_dir: &Path,
-    options: WalOptions,
-    is_durable: &dyn Fn(u64) -> bool,
-    needs_data: Option<fn(&Entry) -> bool>,
 ) -> Result<Bootstrapped> {
     let snapshotter = Snapshotter::new(fs.clone(), snap_dir);
     // This comes first, because opening the WAL erases everything after the last readable record.
@@ -400,8 +386,14 @@ pub fn open_filtered(
         term: metadata.term,
         conf_state: None,
     };
-    let read_all = || Wal::open(fs, wal_dir, &start, options)?.read_filtered(needs_data);
-    let (mut replay, appender) = match read_all() {
+    let base = snapshot.clone().unwrap_or_default();
+    let read_all = || -> varve_wal::Result<_> {
+        let mut loader = Loader::new(base.clone(), outline.state.commit);
+        let reader = Wal::open(fs, wal_dir, &start, options)?;
+        let (replay, appender) = reader.read_each(|entry| loader.add(entry))?;
+        Ok((replay, appender, loader.finish()))
+    };
+    let (replay, appender, mut log) = match read_all() {
         Err(error) if error.is_repairable() => {
             tracing::warn!(%error, "repairing torn write at the end of the WAL");
             Wal::repair(fs, wal_dir)?;
@@ -415,17 +407,13 @@ pub fn open_filtered(
     })?;
     let mut hard_state = replay.hard_state.unwrap_or_default();
     // The snapshot has superseded uncommitted entries of an earlier term. With them, the log would seem older than it is.
-    let is_superseded =
-        |first: &Entry| first.term < metadata.term && first.index > hard_state.commit;
-    if replay.entries.first().is_some_and(is_superseded) {
-        replay.entries.clear();
+    let first = metadata.index + 1;
+    if first > hard_state.commit && log.term(first).is_ok_and(|term| term < metadata.term) {
+        log = LogStore::new(base, hard_state, Vec::new());
     }
     // A snapshot from another member raises the commit index over the entries that it replaces.
     let contradicts = |record: &&walpb::Snapshot| {
-        let at = replay
-            .entries
-            .binary_search_by_key(&record.index, |entry| entry.index);
-        at.is_ok_and(|at| replay.entries[at].term != record.term)
+        record.index >= first && log.term(record.index).is_ok_and(|term| term != record.term)
     };
     if let Some(record) = known.iter().find(contradicts) {
         return Err(Error::SupersededEntries {
@@ -433,7 +421,7 @@ pub fn open_filtered(
             index: record.index,
         });
     }
-    let last = replay.entries.last().map_or(metadata.index, |e| e.index);
+    let last = log.last_index().unwrap_or(metadata.index);
     if hard_state.commit > last {
         return Err(Error::CommitPastEnd {
             dir: wal_dir.to_owned(),
@@ -444,11 +432,7 @@ pub fn open_filtered(
     // The state record in a log that was released may be older than the snapshot.
     hard_state.commit = hard_state.commit.max(metadata.index);
     hard_state.term = hard_state.term.max(metadata.term);
-    let log = LogStore::new(
-        snapshot.clone().unwrap_or_default(),
-        hard_state,
-        replay.entries,
-    );
+    log.set_hard_state(hard_state);
     Ok(Bootstrapped {
         node_id: own.node_id,
         cluster_id: own.cluster_id,

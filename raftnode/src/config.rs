@@ -24,6 +24,13 @@ pub struct NodeConfig {
     pub advance_first_election: bool,
     /// Applied entries between Raft snapshots.
     pub snapshot_count: u64,
+    /// Bytes of applied entries after which a snapshot is taken, even if there are fewer than `snapshot_count`. If the
+    /// last snapshot's data was larger, its size applies instead, so that snapshots at most double the bytes written.
+    pub snapshot_bytes: u64,
+    /// The most bytes of entries that the WAL keeps, unless more follow the last snapshot. This overrides
+    /// `catch_up_entries` and its extensions. A leader keeps up to [the state's size](crate::StateMachine::size_bytes) more
+    /// for a follower that is catching up, because a snapshot would cost as much.
+    pub max_wal_bytes: u64,
     /// The number of entries before a snapshot that are kept for lagging followers.
     ///
     /// Under load, the leader keeps more. These entries are read back from the WAL, so they cost disk space but no
@@ -63,7 +70,7 @@ pub struct NodeConfig {
 
 impl NodeConfig {
     /// Returns etcd's defaults: 100 ms ticks, a 10-tick election timeout, a snapshot every 10,000 entries and a 7 s
-    /// request timeout.
+    /// request timeout. Unlike etcd, it also takes a snapshot every 120 MiB, and limits the WAL's entries to 240 MiB.
     ///
     /// The jitter is seeded with `now`, so members that start in the same millisecond should set distinct seeds.
     pub fn new(now: SystemTime) -> Self {
@@ -75,6 +82,8 @@ impl NodeConfig {
             pre_vote: true,
             advance_first_election: true,
             snapshot_count: 10_000,
+            snapshot_bytes: 120 << 20,
+            max_wal_bytes: 240 << 20,
             catch_up_entries: 5_000,
             log_bytes: 16 << 20,
             request_timeout: Duration::from_secs(7),

@@ -42,7 +42,7 @@ mod turns;
 mod wal_thread;
 
 pub use applied::AppliedIndex;
-pub use bootstrap::{Bootstrapped, create, has_wal, open, open_filtered, open_with_durable_state};
+pub use bootstrap::{Bootstrapped, create, has_wal, open, open_with_durable_state};
 pub use config::NodeConfig;
 #[expect(deprecated, reason = "re-exported for compatibility")]
 pub use deprecated_tls::{PeerTls, ServerTls, TlsError, TlsFiles};

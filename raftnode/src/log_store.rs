@@ -2,7 +2,7 @@
 //!
 //! Memory holds everything not yet applied (on a learner, up to a limit), and a tail for followers that lag, bounded by bytes
 //! (etcd bounds it by entries, so large values make its log large). Entries before that tail, as far as
-//! the WAL keeps them for followers, are read back from there.
+//! the WAL keeps them for followers, are read back from there. So are the committed entries that a start replays.
 //! Written by whoever writes the WAL; the raft thread shortens it.
 //!
 //! # Invariants
@@ -14,17 +14,22 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use parking_lot::{Mutex, RwLock};
-use varve_proto::raftpb::{ConfState, Entry, HardState, Snapshot, SnapshotMetadata};
+use varve_proto::raftpb::{ConfState, Entry, EntryType, HardState, Snapshot, SnapshotMetadata};
 use varve_raft::{Storage, StorageError};
 use varve_vfs::DynFs;
 
+mod extent;
+mod load;
 mod terms;
 mod wal_tail;
 
+use extent::Extent;
+pub(crate) use extent::wal_bytes;
+pub(crate) use load::Loader;
 use terms::Terms;
-use wal_tail::WalTail;
+use wal_tail::{TailError, WalTail};
 
 #[derive(Debug, Default)]
 struct Log {
@@ -38,6 +43,15 @@ struct Log {
     terms: Terms,
     entries: VecDeque<Entry>,
     bytes: usize,
+    /// The conf changes after `floor`, up to `base`.
+    evicted_changes: VecDeque<Entry>,
+    extent: Extent,
+    /// The index of the last snapshot that was saved or received since the start, or 0.
+    saved_index: u64,
+    /// The WAL was released up to this index.
+    released_index: u64,
+    /// The size of the state, and so of a snapshot transfer.
+    state_bytes: u64,
     /// The total size of all entries ever appended.
     appended_bytes: u64,
     /// Entries up to this index show parts of the blocks that a start read the log into.
@@ -50,11 +64,27 @@ pub struct LogStore {
     log: Arc<RwLock<Log>>,
     /// Without one, the log begins where memory does. Locked before `log`.
     tail: Option<Arc<Mutex<WalTail>>>,
+    /// See [`NodeConfig::max_wal_bytes`](crate::NodeConfig::max_wal_bytes).
+    max_wal_bytes: Option<u64>,
+}
+
+/// The result of [`LogStore::excess`].
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Excess {
+    /// Releasing up to here restores the limit.
+    pub(crate) index: u64,
+    /// A follower that needs an entry up to here lacks more than the limit plus a snapshot.
+    pub(crate) forced_index: u64,
+    pub(crate) released_index: u64,
 }
 
 /// Bytes an entry keeps in memory: its payload and the struct itself.
 fn entry_size(entry: &Entry) -> usize {
-    entry.data.as_ref().map_or(0, bytes::Bytes::len) + size_of::<Entry>()
+    entry.data.as_ref().map_or(0, Bytes::len) + size_of::<Entry>()
+}
+
+fn is_conf_change(entry: &Entry) -> bool {
+    entry.r#type != EntryType::EntryNormal as i32
 }
 
 impl Log {
@@ -69,13 +99,39 @@ impl Log {
         self.terms = Terms::from(index, term);
         self.entries.clear();
         self.bytes = 0;
+        self.evicted_changes.clear();
+        self.extent.end_at(index);
         self.snapshot = snapshot;
+    }
+
+    fn push(&mut self, entry: Entry) {
+        self.bytes += entry_size(&entry);
+        self.appended_bytes += entry_size(&entry) as u64;
+        self.extent.add(&entry);
+        self.terms.push(entry.index, entry.term);
+        self.entries.push_back(entry);
+    }
+
+    /// Removes the entries from `from` on, which is after `floor`.
+    fn truncate(&mut self, from: u64) {
+        while let Some(old) = self.entries.pop_back_if(|old| old.index >= from) {
+            self.bytes -= entry_size(&old);
+        }
+        self.evicted_changes.retain(|old| old.index < from);
+        self.base = self.base.min(from - 1);
+        self.terms.truncate(from);
+        self.extent.end_at(from - 1);
     }
 
     fn pop_front(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
             self.bytes -= entry_size(&entry);
             self.base = entry.index;
+            if is_conf_change(&entry) {
+                // Its data may be part of a large buffer.
+                let data = entry.data.as_deref().map(Bytes::copy_from_slice);
+                self.evicted_changes.push_back(Entry { data, ..entry });
+            }
         }
     }
 
@@ -92,6 +148,15 @@ impl Log {
     fn raise_floor(&mut self, index: u64) {
         self.floor = self.floor.max(index);
         self.terms.drop_before(self.floor);
+        let floor = self.floor;
+        self.evicted_changes.retain(|change| change.index > floor);
+    }
+
+    fn compact_to(&mut self, index: u64) {
+        while self.base < index && !self.entries.is_empty() {
+            self.pop_front();
+        }
+        self.raise_floor(index);
     }
 }
 
@@ -118,6 +183,17 @@ impl LogStore {
         self
     }
 
+    /// Sets the limit for [`excess`](Self::excess).
+    #[must_use]
+    pub(crate) fn limited_to(mut self, max_wal_bytes: u64) -> Self {
+        self.max_wal_bytes = Some(max_wal_bytes);
+        let mut log = self.log.write();
+        let last = log.last();
+        log.extent.resolve(max_wal_bytes, last);
+        drop(log);
+        self
+    }
+
     /// Adds entries, replacing any with the same or a later index.
     pub fn append(&self, entries: &[Entry]) {
         let Some(first) = entries.first() else { return };
@@ -137,22 +213,12 @@ impl LogStore {
                 entry.index
             );
         }
-        if first.index < next {
-            while log.last() >= first.index {
-                let Some(old) = log.entries.pop_back() else {
-                    break;
-                };
-                log.bytes -= entry_size(&old);
-            }
-            let from = log.last() + 1;
-            log.terms.truncate(from);
-        }
         let base = log.base;
+        if first.index < next {
+            log.truncate(first.index.max(base + 1));
+        }
         for entry in entries.iter().filter(|e| e.index > base) {
-            log.bytes += entry_size(entry);
-            log.appended_bytes += entry_size(entry) as u64;
-            log.terms.push(entry.index, entry.term);
-            log.entries.push_back(entry.clone());
+            log.push(entry.clone());
         }
     }
 
@@ -160,9 +226,15 @@ impl LogStore {
         self.log.write().snapshot.metadata.conf_state = conf_state;
     }
 
-    pub(crate) fn entries_where(&self, test: impl Fn(&Entry) -> bool) -> Vec<Entry> {
-        let log = self.log.read();
-        log.entries.iter().filter(|e| test(e)).cloned().collect()
+    /// Begins the log after `snapshot`, which is at one of its entries and need not be on disk.
+    pub(crate) fn skip_to(&self, snapshot: Snapshot) {
+        let mut log = self.log.write();
+        log.compact_to(snapshot.metadata.index);
+        log.snapshot = snapshot;
+    }
+
+    pub(crate) fn set_state_bytes(&self, bytes: u64) {
+        self.log.write().state_bytes = bytes;
     }
 
     /// Records the hard state that was written to the WAL.
@@ -174,6 +246,7 @@ impl LogStore {
     /// than a snapshot received meanwhile changes nothing.
     pub fn set_snapshot(&self, snapshot: Snapshot) {
         let mut log = self.log.write();
+        log.saved_index = log.saved_index.max(snapshot.metadata.index);
         if snapshot.metadata.index > log.snapshot.metadata.index {
             log.snapshot = snapshot;
         }
@@ -184,28 +257,51 @@ impl LogStore {
         if let Some(tail) = &self.tail {
             tail.lock().clear();
         }
-        self.log.write().begin(snapshot);
+        let mut log = self.log.write();
+        log.saved_index = snapshot.metadata.index;
+        log.begin(snapshot);
     }
 
     /// Compacts the log up to `index`, but not past the snapshot. Followers that need those entries receive the
-    /// snapshot instead. Returns the last compacted index.
+    /// snapshot instead. Returns the index up to which the WAL may be released.
     pub fn release_to(&self, index: u64) -> u64 {
         let mut log = self.log.write();
-        let index = index.min(log.snapshot.metadata.index);
-        while log.base < index && !log.entries.is_empty() {
-            log.pop_front();
+        let snapshot_index = log.snapshot.metadata.index;
+        log.compact_to(index.min(snapshot_index));
+        // A start needs the withheld entries after the snapshot.
+        let (floor, released) = (log.floor, log.floor.min(snapshot_index));
+        log.released_index = released;
+        log.extent.release_to(released);
+        drop(log);
+        if let Some(tail) = &self.tail {
+            tail.lock().release_to(floor);
         }
-        log.raise_floor(index);
-        log.floor
+        released
+    }
+
+    /// The part of the WAL that exceeds its limit and can be released, once the last snapshot has been applied.
+    pub(crate) fn excess(&self, applied: u64) -> Option<Excess> {
+        let (log, limit) = (self.log.read(), self.max_wal_bytes?);
+        let index_for = |limit| log.extent.excess_index(limit).min(log.saved_index);
+        let excess = Excess {
+            index: index_for(limit),
+            forced_index: index_for(limit.saturating_add(log.state_bytes)),
+            released_index: log.released_index,
+        };
+        (applied >= log.saved_index && excess.index > log.released_index).then_some(excess)
+    }
+
+    /// Whether the entries after `applied` take `allowance` bytes more than the WAL may keep for any purpose.
+    pub(crate) fn is_full_after(&self, applied: u64, allowance: u64) -> bool {
+        let log = self.log.read();
+        let bytes = log.extent.bytes_after(applied);
+        let beyond = bytes.saturating_sub(log.state_bytes.saturating_add(allowance));
+        self.max_wal_bytes.is_some_and(|limit| beyond > limit)
     }
 
     /// Compacts the log up to the applied entry `index`, without waiting for a snapshot. The WAL keeps the entries.
     pub(crate) fn withhold_to(&self, index: u64) {
-        let mut log = self.log.write();
-        while log.base < index && !log.entries.is_empty() {
-            log.pop_front();
-        }
-        log.raise_floor(index);
+        self.log.write().compact_to(index);
     }
 
     /// Evicts entries up to `applied` from memory until at most `keep_bytes` remain.
@@ -235,13 +331,30 @@ impl LogStore {
         self.log.read().appended_bytes
     }
 
+    /// Reads entries up to `base`.
+    fn read_evicted(
+        &self,
+        tail: &mut WalTail,
+        range: Range<u64>,
+        max_size: u64,
+    ) -> Result<Vec<Entry>, TailError> {
+        let term_of = |index| self.log.read().terms.get(index);
+        let mut entries = tail.read(range.start, range.end, max_size, term_of)?;
+        // etcd's `--force-new-cluster` overwrites entries with conf changes of the same term, and the WAL yields the former.
+        for change in &self.log.read().evicted_changes {
+            if let Ok(at) = entries.binary_search_by_key(&change.index, |entry| entry.index) {
+                entries[at].clone_from(change);
+            }
+        }
+        Ok(entries)
+    }
+
     /// Entries that are in the WAL only.
     fn read_back(&self, lo: u64, hi: u64, max_size: u64) -> Result<Vec<Entry>, StorageError> {
         let Some(tail) = &self.tail else {
             return Err(StorageError::Compacted);
         };
-        let mut tail = tail.lock();
-        let read = tail.read(lo, hi, max_size, |index| self.log.read().terms.get(index));
+        let read = self.read_evicted(&mut tail.lock(), lo..hi, max_size);
         read.map_err(|error| {
             // A follower that lags is no reason to stop: it gets a snapshot instead.
             tracing::warn!(from = lo, to = hi, %error, "failed to read old entries from the WAL");
@@ -285,6 +398,15 @@ impl Storage for LogStore {
             out.push(entry.clone());
         }
         Ok(out)
+    }
+
+    fn has_conf_change(&self, range: Range<u64>) -> Option<bool> {
+        let log = self.log.read();
+        let first = log
+            .entries
+            .partition_point(|entry| entry.index < range.start);
+        let mut candidates = log.evicted_changes.iter().chain(log.entries.range(first..));
+        Some(candidates.any(|entry| is_conf_change(entry) && range.contains(&entry.index)))
     }
 
     fn term(&self, index: u64) -> Result<u64, StorageError> {

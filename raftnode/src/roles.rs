@@ -74,6 +74,7 @@ impl Roles {
             durable_index,
         ));
         let log = boot.log.reading_back(boot.fs.clone(), boot.wal_dir.clone());
+        let log = log.limited_to(config.max_wal_bytes);
         let raw = RawNode::new(raft_config(id, boot.snapshot_index, config), log.clone())
             .map_err(|e| Error::Raft(e.to_string()))?;
 
@@ -101,7 +102,7 @@ impl Roles {
         let mut driver = Driver::new(DriverParts {
             raw,
             id,
-            log,
+            log: log.clone(),
             limits: limits(config),
             durable: Arc::clone(&durable),
             read_contexts: RequestIds::new(id, config.started_unix_ms),
@@ -111,16 +112,23 @@ impl Roles {
         });
         driver.start(&boot.conf_state, boot.is_new, config.advance_first_election);
 
-        let apply = Arc::new(Mutex::new(ApplyWork {
+        let mut apply = ApplyWork {
             state_machine,
             published: Arc::clone(&published),
             transport,
             snapshotter: boot.snapshotter.clone(),
             snapshot_jobs: Arc::clone(&snapshot_jobs),
             snapshot_count: config.snapshot_count,
-            snapshot_index: boot.snapshot_index,
+            snapshot_bytes: config.snapshot_bytes,
+            snapshot_index: 0,
+            snapshot_data_bytes: 0,
+            bytes_since_snapshot: 0,
+            log,
             conf_state: boot.conf_state,
-        }));
+        };
+        let data = boot.snapshot.and_then(|snapshot| snapshot.data);
+        apply.count_from(boot.snapshot_index, data.map_or(0, |data| data.len()));
+        let apply = Arc::new(Mutex::new(apply));
         Ok(Self {
             raft: RaftThread {
                 driver,

@@ -24,6 +24,9 @@ use crate::state_machine::{Fatal, SnapshotPostponed, SnapshotWrite};
 use crate::status::Published;
 use pacer::Pacer;
 
+/// The most released segments that may wait for their paced removal when more are released.
+const MAX_PACED_SEGMENTS: usize = 2;
+
 /// What the snapshot thread does, in order.
 pub(crate) enum Job {
     /// A snapshot that is to be saved.
@@ -52,6 +55,8 @@ impl SnapshotThread {
     /// Runs jobs, and removes one released segment at a time between them.
     pub(crate) fn run(&self) -> Result<(), Fatal> {
         let (mut jobs, mut none, mut pacer) = (Vec::new(), Vec::new(), Pacer::default());
+        // An earlier run may have left more segments than this one retains.
+        pacer.start(Instant::now());
         loop {
             self.jobs
                 .drain(&mut jobs, &mut none, Outside::Leave, pacer.due());
@@ -59,11 +64,14 @@ impl SnapshotThread {
                 return Ok(());
             }
             if self.run_jobs(&mut jobs)? {
+                if pacer.due().is_some() {
+                    self.purge(MAX_PACED_SEGMENTS, usize::MAX)?;
+                }
                 pacer.start(Instant::now());
             }
             let began = Instant::now();
             if pacer.due().is_some_and(|due| due <= began) {
-                match self.purge(1)? {
+                match self.purge(0, 1)? {
                     0 => pacer.finish(),
                     _ => pacer.removed(began, Instant::now()),
                 }
@@ -74,7 +82,7 @@ impl SnapshotThread {
     /// Runs jobs in order, and removes all segments that they released.
     pub(crate) fn work_off(&self, jobs: &mut Vec<Job>) -> Result<(), Fatal> {
         if self.run_jobs(jobs)? {
-            self.purge(usize::MAX)?;
+            self.purge(0, usize::MAX)?;
         }
         Ok(())
     }
@@ -153,12 +161,13 @@ impl SnapshotThread {
         }
     }
 
-    /// Returns the number of segments that it removed.
-    fn purge(&self, limit: usize) -> Result<usize, Fatal> {
+    /// Removes up to `limit` segments, but leaves `extra` more than are retained. Returns how many it removed.
+    fn purge(&self, extra: usize, limit: usize) -> Result<usize, Fatal> {
         if self.max_wals == 0 {
             return Ok(0);
         }
-        Ok(varve_wal::purge_at_most(&self.fs, &self.wal_dir, self.max_wals, limit)?.len())
+        let keep = self.max_wals.saturating_add(extra);
+        Ok(varve_wal::purge_at_most(&self.fs, &self.wal_dir, keep, limit)?.len())
     }
 }
 

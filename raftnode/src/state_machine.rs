@@ -50,6 +50,12 @@ pub trait StateMachine: Send + 'static {
         false
     }
 
+    /// The approximate size of an [`export`](Self::export), if that is more than a snapshot's data. It extends
+    /// [`NodeConfig::max_wal_bytes`](crate::NodeConfig::max_wal_bytes) for a follower that is catching up.
+    fn size_bytes(&self) -> u64 {
+        0
+    }
+
     /// No snapshot is taken before the entry at this index has been applied.
     #[doc(hidden)]
     fn first_snapshot_index(&self) -> u64 {

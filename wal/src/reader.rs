@@ -11,6 +11,7 @@ use varve_vfs::DynFs;
 use crate::appender::Appender;
 use crate::dir::{self, Segment};
 use crate::error::{Error, Result};
+use crate::format::RecordKind;
 use crate::options::WalOptions;
 use crate::records::{End, Records};
 use crate::replay::{Accumulator, Replay};
@@ -53,20 +54,31 @@ impl Reader {
     /// - [`Error::UnexpectedEof`] for a torn tail. If [`Error::is_repairable`], call
     ///   [`Wal::repair`](crate::Wal::repair) once and reopen the WAL.
     pub fn read_all(self) -> Result<(Replay, Appender)> {
-        self.read_filtered(None)
+        let accumulator = Accumulator::new(&self.start);
+        self.read(accumulator, &mut drop)
     }
 
-    /// Like [`read_all`](Self::read_all), but only the entries that pass `needs_data` keep their data, to save memory.
-    #[doc(hidden)]
-    pub fn read_filtered(
+    /// Like [`read_all`](Self::read_all), but passes the entries to `visit` instead of returning them, so that its memory
+    /// does not depend on the WAL's size.
+    ///
+    /// Each entry replaces the earlier ones from its index on. Entries up to the start snapshot are passed too.
+    pub fn read_each(self, mut visit: impl FnMut(Entry)) -> Result<(Replay, Appender)> {
+        let accumulator = Accumulator::checking(&self.start);
+        self.read(accumulator, &mut visit)
+    }
+
+    fn read(
         self,
-        needs_data: Option<fn(&Entry) -> bool>,
+        mut accumulator: Accumulator,
+        visit: &mut dyn FnMut(Entry),
     ) -> Result<(Replay, Appender)> {
         let mut records = Records::new(self.segments.clone())?;
-        let mut accumulator = Accumulator::new(&self.start);
-        accumulator.needs_data = needs_data;
         while let Some(record) = records.next_located()? {
-            accumulator.add(record, records.path())?;
+            if record.kind != RecordKind::Entry {
+                accumulator.add(record, records.path())?;
+            } else if let Some(entry) = accumulator.entry(record, records.path())? {
+                visit(entry);
+            }
         }
         let end = records.end();
         let head_records = records.head_records();

@@ -37,8 +37,6 @@ pub(crate) struct Accumulator {
     has_metadata: bool,
     /// Whether entries are kept, or only counted.
     keep: bool,
-    /// If set, only the entries that pass it keep their data.
-    pub(crate) needs_data: Option<fn(&Entry) -> bool>,
     count: usize,
     survivors: Survivors,
     /// Index of the last entry or snapshot recorded.
@@ -58,7 +56,6 @@ impl Accumulator {
     pub(crate) fn checking(start: &Snapshot) -> Self {
         Self {
             keep: false,
-            needs_data: None,
             count: 0,
             survivors: Survivors::default(),
             start: start.clone(),
@@ -99,7 +96,7 @@ impl Accumulator {
         match record.kind {
             RecordKind::Crc => Ok(()),
             RecordKind::Metadata => self.metadata(record, file),
-            RecordKind::Entry => self.entry(record, file),
+            RecordKind::Entry => self.entry(record, file).map(drop),
             RecordKind::State => {
                 self.replay.hard_state = Some(hard_state(&record, file)?);
                 Ok(())
@@ -123,10 +120,11 @@ impl Accumulator {
         Ok(())
     }
 
+    /// Takes an entry record. Returns its entry, unless that is kept.
     #[inline]
-    fn entry(&mut self, record: Located, file: &Path) -> Result<()> {
+    pub(crate) fn entry(&mut self, record: Located, file: &Path) -> Result<Option<Entry>> {
         let (offset, block) = (record.frame.offset, record.block);
-        let mut entry = entry(record, file)?;
+        let entry = entry(record, file)?;
         self.last_index = entry.index;
         let after_start = entry.index.checked_sub(self.start.index);
         let Some(position) = after_start.and_then(|distance| distance.checked_sub(1)) else {
@@ -135,25 +133,22 @@ impl Accumulator {
             self.count = 0;
             self.replay.entries.clear();
             self.survivors.cut_to(0);
-            return Ok(());
+            return Ok((!self.keep).then_some(entry));
         };
         match usize::try_from(position) {
             Ok(position) if position <= self.count => {
                 self.count = position + 1;
-                if self.keep {
-                    let entries = &mut self.replay.entries;
-                    if position < entries.len() {
-                        entries.truncate(position);
-                        self.survivors.cut_to(position);
-                    }
-                    if let Some(needs_data) = self.needs_data {
-                        let needed = entry.data.as_deref().filter(|_| needs_data(&entry));
-                        entry.data = needed.map(Bytes::copy_from_slice);
-                    }
-                    self.survivors.begin(block, entries);
-                    entries.push(entry);
+                if !self.keep {
+                    return Ok(Some(entry));
                 }
-                Ok(())
+                let entries = &mut self.replay.entries;
+                if position < entries.len() {
+                    entries.truncate(position);
+                    self.survivors.cut_to(position);
+                }
+                self.survivors.begin(block, entries);
+                entries.push(entry);
+                Ok(None)
             }
             _ => Err(Error::IndexGap {
                 file: file.to_path_buf(),

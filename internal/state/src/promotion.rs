@@ -13,6 +13,7 @@ use varve_raftnode::membership::{Member, to_json};
 use varve_syntax::Url;
 use varve_vfs::{DynFs, durable};
 use varve_wal::Wal;
+use varve_wal::outline::Outline;
 
 use self::report::{Promoted, Recency};
 use self::source::Source;
@@ -82,8 +83,11 @@ impl Promoted {
 /// A new WAL has only the entry that adds the member.
 fn has_run(fs: &DynFs, data_dir: &Path) -> bool {
     let dir = DataDir::new(data_dir, None);
-    !Wal::open_read_only(fs, &dir.wal, &walpb::Snapshot::default())
-        .is_ok_and(|wal| wal.read_all().is_ok_and(|log| log.entries.len() <= 1))
+    // This check stops early, whereas the next one loads every entry.
+    let beginning = Outline::scan(fs, &dir.wal, |outline, _| outline.last_index() > 1);
+    beginning.is_ok_and(|outline| outline.last_index() > 1)
+        || !Wal::open_read_only(fs, &dir.wal, &walpb::Snapshot::default())
+            .is_ok_and(|wal| wal.read_all().is_ok_and(|log| log.entries.len() <= 1))
 }
 
 /// The data directory of a stopped learner or voter. Its database stays locked until this is dropped.

@@ -15,7 +15,7 @@ use crate::evidence::applied_term;
 use crate::layout::{DataDir, unusable};
 use crate::log_check::LogCheck;
 use crate::read_only::ReadOnlyFs;
-use crate::stored_log::{is_conf_change, membership_records, open_wal, v2_store};
+use crate::stored_log::{membership_records, open_wal, v2_store};
 
 /// A record of the membership.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,14 +62,7 @@ pub fn repair_members(
         inline_pipeline: true,
         ..WalOptions::default()
     };
-    let mut boot = open_wal(
-        &dry_run,
-        dir,
-        &database,
-        &*engine,
-        options,
-        Some(is_conf_change),
-    )?;
+    let mut boot = open_wal(&dry_run, dir, &database, &*engine, options)?;
     let index = consistent_index(&*engine)?;
     if index < boot.snapshot_index || boot.lacks_entry(index, applied_term(&*engine)?) {
         return Err(other(

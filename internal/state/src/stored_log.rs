@@ -17,14 +17,13 @@ use crate::layout::DataDir;
 use crate::log_check::LogCheck;
 
 /// Opens the WAL. From storage version 3.6 on, the database holds the entire state, so `.snap` files are optional;
-/// etcd 3.8 does not write them. With `needs_data`, only the entries that pass it keep their data.
+/// etcd 3.8 does not write them.
 pub fn open_wal(
     fs: &DynFs,
     dir: &DataDir,
     database: &Database,
     engine: &dyn Engine,
     options: WalOptions,
-    needs_data: Option<fn(&Entry) -> bool>,
 ) -> Result<Bootstrapped, StartError> {
     let self_contained_index = |engine: &dyn Engine| match engine
         .snapshot()?
@@ -41,13 +40,8 @@ pub fn open_wal(
                 .and_then(|received| self_contained_index(&received))
                 .is_ok_and(|received_index| index <= received_index)
     };
-    Ok(varve_raftnode::open_filtered(
-        fs,
-        &dir.wal,
-        &dir.snap,
-        options,
-        &is_durable,
-        needs_data,
+    Ok(varve_raftnode::open_with_durable_state(
+        fs, &dir.wal, &dir.snap, options, is_durable,
     )?)
 }
 
@@ -78,7 +72,7 @@ pub fn membership_records(
     v2: &V2Store,
     applied: u64,
 ) -> Result<Records, StartError> {
-    let changes = boot.entries_where(is_conf_change);
+    let changes = boot.conf_changes_where(is_conf_change);
     let (old, new) = changes.split_at(changes.partition_point(|entry| entry.index <= applied));
     let snapshot = boot.snapshot.as_ref().map(|s| s.metadata.clone());
     let mut records = Records::new(rows, &snapshot.unwrap_or_default(), v2, old)?;

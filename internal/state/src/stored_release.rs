@@ -55,7 +55,7 @@ impl StoredRelease {
             found = decided(stored_version(&v2_store(boot)?).as_deref())
                 .or((self.applied > 0 && !self.has_term).then_some(WITHOUT_TERM));
         }
-        Ok(found.max(highest_version_after(boot, self.applied).filter(|v| *v > UNDECIDED)))
+        Ok(found.max(highest_version_after(boot, self.applied)?.filter(|v| *v > UNDECIDED)))
     }
 
     /// Fails if the cluster is too new for a member that runs as `compat`.

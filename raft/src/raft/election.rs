@@ -71,6 +71,9 @@ impl<S: Storage> Raft<S> {
 
     fn has_unapplied_conf_changes(&self) -> Result<bool, Error> {
         let unapplied = self.log.applied().next()..self.log.committed().next();
+        let Some(unapplied) = self.log.conf_change_candidates(unapplied) else {
+            return Ok(true);
+        };
         let mut found = false;
         // The limit on what is handed out to be applied serves as page size: the purpose is the same.
         self.log

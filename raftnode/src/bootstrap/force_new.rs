@@ -10,11 +10,9 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{
     ConfChange, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType, HardState,
 };
-use varve_raft::Storage;
 
 use super::Bootstrapped;
 use crate::error::{Error, Result};
-use crate::log_store::LogStore;
 use crate::membership::{ConfChangeContext, Member, to_json};
 
 /// Members by id, and whether each only learns.
@@ -28,15 +26,11 @@ impl Bootstrapped {
     /// acknowledged to clients.
     ///
     /// # Errors
-    /// The WAL could not be read or written, or a conf change could not be decoded.
+    /// The WAL could not be written, or a conf change could not be decoded.
     pub fn force_new_cluster(&mut self, own: &Member) -> Result<BTreeSet<u64>> {
         let last = self.last_index();
-        let mut entries = self.entries_up_to(last)?;
         let mut members = members_of(&self.conf_state);
-        for entry in entries
-            .iter()
-            .filter(|e| Some(e.index) > self.configured_at)
-        {
+        for entry in &self.conf_changes_where(|e| Some(e.index) > self.configured_at) {
             follow(&mut members, entry).map_err(|source| Error::ConfChange {
                 dir: self.wal_dir.clone(),
                 index: entry.index,
@@ -63,21 +57,10 @@ impl Bootstrapped {
             .collect();
         state.commit += appended.len() as u64;
         self.appender.save(Some(&state), &appended, true)?;
-        entries.extend(appended);
-        self.log = LogStore::new(self.snapshot.clone().unwrap_or_default(), state, entries);
-        self.log.set_initial_conf_state(self.conf_state.clone());
+        self.log.append(&appended);
+        self.log.set_hard_state(state);
         self.hard_state = state;
         Ok(removed)
-    }
-
-    fn entries_up_to(&self, last: u64) -> Result<Vec<Entry>> {
-        let first = self.snapshot_index + 1;
-        if last < first {
-            return Ok(Vec::new());
-        }
-        self.log
-            .entries(first..last + 1, u64::MAX)
-            .map_err(|e| Error::Raft(e.to_string()))
     }
 }
 

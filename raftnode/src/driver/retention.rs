@@ -1,8 +1,8 @@
 //! Keeps the WAL for followers that would otherwise need one snapshot after another under load.
 //!
 //! `catch_up_entries` is a fraction of a second at a high write rate, and a member that has received a large snapshot
-//! can need more than the fixed hold of `outgoing`. Two rules extend them. Both cost disk space only, and both are
-//! bounded:
+//! can need more than the fixed hold of `outgoing`. Two rules extend them. Both cost disk space only, within the
+//! limit of `release_excess`:
 //! - The receiver of a snapshot keeps the entries it lacks for as long as its lag shrinks from one period to the next.
 //! - While the log grows fast, a follower that is being replicated to may lag by up to a third of a period.
 use std::collections::BTreeMap;

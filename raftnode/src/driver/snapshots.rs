@@ -17,10 +17,21 @@ impl Driver {
     /// Whether a follower that applies slowly has to drop this append. The leader sends it again after a heartbeat.
     pub(super) fn is_backlogged(&self, message: &Message) -> bool {
         // Uncommitted entries alone never block an append, because it may be the one that commits them.
+        let applied = self.published.applied.get();
         message.r#type() == MessageType::MsgApp
             && !message.entries.is_empty()
-            && self.published.commit.load(Ordering::Relaxed) > self.published.applied.get()
-            && self.unapplied_bytes() > self.install_backlog + MAX_UNAPPLIED_BYTES
+            && self.published.commit.load(Ordering::Relaxed) > applied
+            && (self.unapplied_bytes() > self.install_backlog + MAX_UNAPPLIED_BYTES
+                || self.is_wal_full(applied))
+    }
+
+    /// Whether the unapplied entries fill the WAL. A learner's do not stay in memory, so nothing else limits them.
+    fn is_wal_full(&self, applied: u64) -> bool {
+        !self.is_installing(applied) && self.log.is_full_after(applied, MAX_UNAPPLIED_BYTES as u64)
+    }
+
+    fn is_installing(&self, applied: u64) -> bool {
+        self.log.first_index().is_ok_and(|it| it - 1 > applied)
     }
 
     /// The memory that the log uses beyond the limit for applied entries.
@@ -42,8 +53,34 @@ impl Driver {
         self.observer.snapshot_saved(index);
     }
 
-    /// Compacts the log up to the last saved snapshot, except for the entries kept for followers, unless it is still needed.
     pub(super) fn release_log(&mut self, work: &mut Work) {
+        self.release_to_snapshot(work);
+        self.release_excess(work);
+    }
+
+    /// Enforces the WAL's limit in bytes, which overrides every reason to keep entries before the snapshot.
+    fn release_excess(&self, work: &mut Work) {
+        let Some(excess) = self.log.excess(self.published.applied.get()) else {
+            return;
+        };
+        let progress = ClusterProgress::of(&self.raw);
+        let catching_up =
+            (progress.members.iter()).filter(|it| it.is_replicating || it.recent_active);
+        let needed = if self.outgoing.hold(self.ticks) {
+            0
+        } else {
+            let limit = self.retention.limit(&progress);
+            catching_up.map(|it| it.matched).fold(limit, u64::min)
+        };
+        let index = excess.index.min(needed).max(excess.forced_index);
+        let index = index.min(self.raw.basic_status().applied);
+        if index > excess.released_index {
+            work.release = Some(self.log.release_to(index));
+        }
+    }
+
+    /// Compacts the log up to the last saved snapshot, except for the entries kept for followers, unless it is still needed.
+    fn release_to_snapshot(&mut self, work: &mut Work) {
         let Some(saved) = self.unreleased.filter(|_| !self.outgoing.hold(self.ticks)) else {
             return;
         };
@@ -105,8 +142,7 @@ impl Driver {
                 .trim(durable, bytes.saturating_add(MAX_UNAPPLIED_BYTES / 2));
         }
         // No leader keeps its log for a long install, so dropping appends would lead to one snapshot after another.
-        let is_installing = self.log.first_index().is_ok_and(|it| it - 1 > applied);
-        if is_installing || self.unapplied_bytes() < self.install_backlog {
+        if self.is_installing(applied) || self.unapplied_bytes() < self.install_backlog {
             self.install_backlog = self.unapplied_bytes();
         }
         published

@@ -93,6 +93,51 @@ fn what_a_start_read_is_let_go_of_when_the_log_is_trimmed() {
 }
 
 #[test]
+fn a_start_keeps_only_uncommitted_entries_and_conf_changes_in_memory() {
+    let mut loader = Loader::new(Snapshot::default(), 50);
+    for index in 1..=70 {
+        let r#type = i32::from(index == 5);
+        loader.add(Entry {
+            r#type,
+            ..entry(index, 1, 100_000)
+        });
+    }
+    let log = loader.finish();
+    assert_eq!(log.bytes(), 20 * entry_size(&entry(1, 1, 100_000)));
+    // There is no WAL to read.
+    assert_eq!(log.has_conf_change(1..71), Some(true));
+    assert_eq!(log.has_conf_change(6..71), Some(false));
+    log.append(&[entry(51, 2, 10)]);
+    assert_eq!(log.last_index().unwrap(), 51);
+}
+
+#[test]
+fn the_limit_is_extended_by_the_size_of_the_state() {
+    let log = LogStore::default().limited_to(10 * wal_bytes(&entry(1, 1, 100)));
+    log.append(
+        &(1..=100)
+            .map(|index| entry(index, 1, 100))
+            .collect::<Vec<_>>(),
+    );
+    assert!(log.excess(100).is_none(), "no snapshot covers the entries");
+    log.set_snapshot(snapshot(95, 1));
+    log.set_state_bytes(30 * wal_bytes(&entry(1, 1, 100)));
+    let excess = log.excess(100).unwrap();
+    assert_eq!((excess.index, excess.forced_index), (90, 60));
+    assert!(log.is_full_after(59, 0) && !log.is_full_after(60, 0));
+    log.release_to(90);
+    assert!(log.excess(100).is_none());
+}
+
+#[test]
+fn withheld_entries_after_the_snapshot_stay_in_the_wal() {
+    let log = store(&(1..=100).map(|i| (i, 1)).collect::<Vec<_>>());
+    log.set_snapshot(snapshot(50, 1));
+    log.withhold_to(90);
+    assert_eq!(log.release_to(40), 50);
+}
+
+#[test]
 fn a_received_snapshot_replaces_the_log() {
     let log = store(&[(1, 1), (2, 1), (3, 2)]);
     log.restore(snapshot(10, 4));

@@ -7,7 +7,8 @@
 //!
 //! # Invariants
 //! 1. An entry is given out only if index and term are those that the log has there. The file may hold
-//!    others for an index, which a later leader replaced; term and index together name an entry for good.
+//!    others for an index, which a later leader replaced. Only a conf change can replace an entry of its own term,
+//!    and the log keeps those in memory.
 use std::collections::VecDeque;
 use std::path::PathBuf;
 
@@ -82,6 +83,12 @@ impl WalTail {
         }
         self.windows.push(window);
         Ok(out)
+    }
+
+    /// Closes the windows that end before the log's new beginning. Their open segments would keep their disk space.
+    pub(super) fn release_to(&mut self, index: u64) {
+        let is_useful = |window: &Window| window.recent.back().is_some_and(|e| e.index > index);
+        self.windows.retain(is_useful);
     }
 
     /// Forgets what was read: the log begins anew behind a snapshot.

@@ -98,7 +98,8 @@ pub(super) fn is_removed(boot: &Bootstrapped) -> Result<bool, Fatal> {
             cluster.restore_member(member);
         }
     }
-    for entry in boot.entries_where(|entry| entry.r#type == EntryType::EntryConfChange as i32) {
+    for entry in boot.conf_changes_where(|entry| entry.r#type == EntryType::EntryConfChange as i32)
+    {
         let change = ConfChange::decode(entry.data.unwrap_or_default())?;
         // A rejected change has no effect.
         drop(change_membership(&mut cluster, &change));

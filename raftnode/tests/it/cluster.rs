@@ -17,4 +17,5 @@ mod snapshots;
 mod threads;
 mod turns;
 mod waiting;
+mod wal_bounds;
 mod world;

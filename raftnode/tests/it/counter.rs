@@ -174,6 +174,8 @@ pub(crate) fn config(snapshot_count: u64) -> NodeConfig {
         pre_vote: true,
         advance_first_election: true,
         snapshot_count,
+        snapshot_bytes: u64::MAX,
+        max_wal_bytes: u64::MAX,
         catch_up_entries: 5,
         log_bytes: 1 << 20,
         request_timeout: Duration::from_secs(7),

@@ -184,6 +184,10 @@ impl StateMachine for Recorded {
         self.inner.wants_snapshot()
     }
 
+    fn size_bytes(&self) -> u64 {
+        self.inner.size_bytes()
+    }
+
     fn first_snapshot_index(&self) -> u64 {
         self.inner.first_snapshot_index()
     }

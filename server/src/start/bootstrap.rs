@@ -68,7 +68,7 @@ pub(super) fn open_with(
     let is_stamped = fingerprint.is_some();
     fingerprint.take_if(|_| RecoveryBug::FingerprintIgnored.is_enabled());
     let (boot, remotes) = if has_wal {
-        let mut boot = open_wal(fs, dir, database, &*engine, opening.wal, None)?;
+        let mut boot = open_wal(fs, dir, database, &*engine, opening.wal)?;
         if consistent_index(&*engine)? == 0 {
             boot = finish_first_start(boot, opening)?;
         }
@@ -99,7 +99,7 @@ pub(super) fn force_new_cluster(
     let mut peer_urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
     // A v2 backup has a new member ID, and lists the old member. Adding this one under the same URL would be rejected.
     let listed = Cluster::from_v2(&v2_store(boot)?, 0, 0).unwrap_or_else(|_| Cluster::new(0, 0));
-    let listed = preview(listed, &boot.entries_where(is_conf_change), None);
+    let listed = preview(listed, &boot.conf_changes_where(is_conf_change), None);
     let is_taken = |url: &String| listed.members().any(|m| m.peer_urls.contains(url));
     if listed.member(boot.node_id).is_none() && peer_urls.iter().any(is_taken) {
         // etcd always uses the first of these.

@@ -125,7 +125,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
 fn replay_membership(stored: &Stored) -> Result<(Cluster, bool), StartError> {
     let Stored { boot, store, .. } = stored;
     let rows = stored_cluster::read(store, boot.cluster_id, boot.node_id)?;
-    let changes = boot.entries_where(|entry| {
+    let changes = boot.conf_changes_where(|entry| {
         entry.r#type() == EntryType::EntryConfChange && entry.index > stored.durable_index
     });
     let committed = &changes[..changes.partition_point(|entry| entry.index <= boot.commit_index())];

@@ -83,14 +83,24 @@ pub(crate) fn store_options(config: &Config, metrics: &Arc<Metrics>) -> StoreOpt
     }
 }
 
+/// The bytes of entries that always fit in the segments that `--max-wals` retains anyway. The newest may be empty.
+fn retained_bytes(max_wals: usize) -> u64 {
+    const BYTES_PER_SEGMENT: u64 = 60 << 20;
+    let full_segments = (max_wals as u64).checked_sub(1);
+    full_segments.map_or(u64::MAX, |count| count.saturating_mul(BYTES_PER_SEGMENT))
+}
+
 pub(crate) fn node_config(config: &Config, started_unix_ms: u64) -> NodeConfig {
     let ticks = config.election_timeout.as_millis() / config.heartbeat_interval.as_millis().max(1);
+    let defaults = NodeConfig::new(std::time::UNIX_EPOCH);
     NodeConfig {
         tick: config.heartbeat_interval,
         election_ticks: usize::try_from(ticks).unwrap_or(usize::MAX),
         pre_vote: config.pre_vote,
         advance_first_election: config.initial_election_tick_advance,
         snapshot_count: config.snapshot_count,
+        snapshot_bytes: defaults.snapshot_bytes,
+        max_wal_bytes: retained_bytes(config.max_wals).max(defaults.max_wal_bytes),
         catch_up_entries: config.snapshot_catchup_entries,
         log_bytes: LOG_MEMORY_BYTES,
         request_timeout: config.request_timeout(),

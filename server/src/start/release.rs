@@ -71,7 +71,7 @@ pub(super) fn settle(
 /// Selects the newest release that can run on this directory, because an older one may be unable to apply the log.
 fn guess(config: &mut Config, opened: &Opened, stored: Option<Minor>) -> Result<(), StartError> {
     let may_have_v2 = stored.is_none_or(|version| release_for(version).has_v2_api());
-    if may_have_v2 && has_v2_keys_after(opened.plan.v2.clone(), &opened.plan.boot) {
+    if may_have_v2 && has_v2_keys_after(opened.plan.v2.clone(), &opened.plan.boot)? {
         config.stand_in_for(CompatVersion::V35);
     } else {
         config.stand_in_for(config.newest_compat());

@@ -75,6 +75,7 @@ mod unix;
 mod user_limits;
 mod v2;
 mod v2_rollback;
+mod wal_bounds;
 mod watch;
 mod web_pages;
 mod wire;

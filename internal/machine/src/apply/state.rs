@@ -292,6 +292,10 @@ impl StateMachine for Applier {
         self.snapshot_wanted
     }
 
+    fn size_bytes(&self) -> u64 {
+        self.parts.store.backend().sizes().total_bytes
+    }
+
     fn first_snapshot_index(&self) -> u64 {
         // It would be postponed, so this saves encoding the v2 store.
         if self.parts.store.backend().deferred_by().is_some() {

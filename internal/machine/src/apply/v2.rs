@@ -87,12 +87,13 @@ impl Applier {
 }
 
 /// Whether the snapshot's v2 store has keys once the entries of `log` are applied to it.
-pub fn has_v2_keys_after(mut v2: Store, log: &Bootstrapped) -> bool {
-    let entries = log.entries_where(|entry| request_in(entry).is_some());
-    for request in entries.iter().filter_map(request_in) {
-        drop(v2.apply(&request, Time::UNIX_EPOCH));
+pub fn has_v2_keys_after(mut v2: Store, log: &Bootstrapped) -> varve_raftnode::Result<bool> {
+    for entry in log.entries(0..u64::MAX) {
+        if let Some(request) = request_in(&entry?) {
+            drop(v2.apply(&request, Time::UNIX_EPOCH));
+        }
     }
-    has_user_data(&v2)
+    Ok(has_user_data(&v2))
 }
 
 /// Whether `entry` can change the v2 store, which also records the members and the cluster version.
@@ -111,9 +112,12 @@ pub fn changes_v2(entry: &Entry) -> bool {
 }
 
 /// The highest cluster version that the entries after `applied` set.
-pub fn highest_version_after(log: &Bootstrapped, applied: u64) -> Option<Minor> {
-    let entries = log.entries_where(|entry| entry.index > applied && version_in(entry).is_some());
-    entries.iter().filter_map(version_in).max()
+pub fn highest_version_after(
+    log: &Bootstrapped,
+    applied: u64,
+) -> varve_raftnode::Result<Option<Minor>> {
+    log.entries(applied.saturating_add(1)..u64::MAX)
+        .try_fold(None, |highest, entry| Ok(version_in(&entry?).max(highest)))
 }
 
 /// The cluster version that `entry` sets, as a v2 or a v3 request.

@@ -13,10 +13,10 @@ use varve_machine::EngineKind;
 use varve_machine::StartError;
 use varve_machine::apply::compat::may_serve_v2;
 use varve_machine::apply::conf_change::{preview, promoted};
+use varve_machine::apply::has_v2_keys_after;
 use varve_machine::apply::reconcile::Records;
 use varve_machine::apply::stored_cluster::Rows;
-use varve_machine::apply::{changes_v2, has_v2_keys_after};
-use varve_proto::raftpb::{ConfState, Entry};
+use varve_proto::raftpb::ConfState;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
@@ -115,7 +115,7 @@ impl Plan {
         // etcd 3.4 commits rows without the index, so they can be ahead of it.
         let known_members = (rows.cluster.members().map(|member| member.id))
             .chain(rows.cluster.removed())
-            .chain(promoted(&boot.entries_where(is_conf_change)))
+            .chain(promoted(&boot.conf_changes_where(is_conf_change)))
             .chain([boot.node_id])
             .collect();
         let v2 = v2_store(&boot)?;
@@ -142,27 +142,18 @@ impl Plan {
     }
 
     /// Plans for a tool, without locking or repairing the WAL. `own` is the open database, if the caller has locked it.
-    /// Only such a caller can apply the entries, so for any other the v3 requests are left out, to save memory.
     pub fn read(files: &Files, own: Option<Arc<dyn Engine>>) -> Result<Self, StartError> {
         let files = files.dry_run()?;
         let (Files { fs, dir, .. }, mut database) = (&files, files.database()?);
         database.options.btree.mmap = false;
         dir.identify(fs)?;
-        let needs_data = own.is_none().then_some(changes_v2 as fn(&Entry) -> bool);
         let own = match own {
             Some(own) => own,
             None => database
                 .inspect()?
                 .unwrap_or_else(|| Arc::new(MemoryEngine::new())),
         };
-        let boot = open_wal(
-            fs,
-            dir,
-            &database,
-            &*own,
-            files.brief_wal_options(),
-            needs_data,
-        )?;
+        let boot = open_wal(fs, dir, &database, &*own, files.brief_wal_options())?;
         let fingerprint = Fingerprint::read(&*own.snapshot()?)?;
         Self::new(dir, &database, own, fingerprint, boot)
     }
@@ -208,7 +199,7 @@ impl Plan {
         if !policy.gives_up_v2_keys
             && !compat.has_v2_api()
             && may_serve_v2(cluster.version())
-            && has_v2_keys_after(self.v2.clone(), boot)
+            && has_v2_keys_after(self.v2.clone(), boot)?
         {
             return Err(StartError::Other(format!(
                 "the data directory contains v2 API keys, which etcd {compat} does not support and this member would lose: \
@@ -217,8 +208,8 @@ impl Plan {
             )));
         }
         let committed = self.applied + 1..=boot.commit_index();
-        let changes =
-            boot.entries_where(|entry| is_conf_change(entry) && committed.contains(&entry.index));
+        let changes = boot
+            .conf_changes_where(|entry| is_conf_change(entry) && committed.contains(&entry.index));
         refuse_removed(&preview(
             cluster,
             &changes,

@@ -82,17 +82,13 @@ impl Files {
     }
 
     /// Opens and locks the WAL at its newest snapshot record, whether or not the `.snap` file exists. The lock keeps
-    /// another process from starting on this directory. The entries have no data.
+    /// another process from starting on this directory.
     pub fn lock_log(&self) -> Result<Bootstrapped, StartError> {
         let (dir, options) = (&self.dir, self.brief_wal_options());
-        let opened = varve_raftnode::open_filtered(
-            &self.fs,
-            &dir.wal,
-            &dir.snap,
-            options,
-            &|_| true,
-            Some(|_| false),
-        );
+        let opened =
+            varve_raftnode::open_with_durable_state(&self.fs, &dir.wal, &dir.snap, options, |_| {
+                true
+            });
         Ok(opened?)
     }
 

@@ -31,6 +31,22 @@ pub enum Pairing {
     Doubtful,
 }
 
+/// The position after the last entry up to `index`. It depends only on the entries from the last request on.
+fn position_at(boot: &Bootstrapped, index: u64) -> Result<Position, StartError> {
+    const RECENT_ENTRIES: u64 = 16;
+    let end = index.min(boot.last_index()) + 1;
+    let mut position = Position::default();
+    for start in [end.saturating_sub(RECENT_ENTRIES), 0] {
+        for entry in boot.entries(start..end) {
+            position = position.after(&[entry?], 0);
+        }
+        if position.has_fingerprint() {
+            break;
+        }
+    }
+    Ok(position)
+}
+
 impl Pairing {
     /// `applied` is the database's index, which is 0 if it is missing.
     fn of(
@@ -74,7 +90,7 @@ impl Pairing {
     }
 
     /// Fails unless the pair can be used. `engine` and `boot` are the open database and WAL. If the database has a
-    /// `fingerprint` that matches, this reads no file.
+    /// `fingerprint` that matches, this reads only the entries around its index.
     pub fn check(
         (fs, dir): (&DynFs, &DataDir),
         engine: &dyn Engine,
@@ -84,7 +100,7 @@ impl Pairing {
         let applied = consistent_index(engine)?;
         let mut depth = Depth::Snapshots;
         if let Some(found) = fingerprint {
-            let own = Position::default().after(&boot.entries_where(|e| e.index <= applied), 0);
+            let own = position_at(boot, applied)?;
             if (own, boot.cluster_id) == (found.position, found.cluster_id) && own.has_fingerprint()
             {
                 return Ok(());

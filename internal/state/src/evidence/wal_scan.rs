@@ -26,11 +26,7 @@ pub enum Depth {
     /// Keeps each entry's position, and the conf changes.
     Fingerprints,
     /// The same, but stops at this entry, or once the entries no longer begin at index 1.
-    Prefix {
-        index: u64,
-        term: u64,
-    },
-    Entries,
+    Prefix { index: u64, term: u64 },
 }
 
 /// The database to which a log's first entry was applied.
@@ -50,8 +46,6 @@ pub struct LogScan {
     pub hard_state: HardState,
     /// The last consecutive run of entries that agrees with the snapshot records.
     marks: Vec<Position>,
-    /// The same run, with [`Depth::Entries`].
-    pub entries: Vec<Entry>,
     /// The conf changes in that run.
     pub changes: Vec<Entry>,
     last_snapshot: u64,
@@ -151,6 +145,18 @@ impl LogScan {
         Some(self.marks[self.position(index)?])
     }
 
+    /// Whether `entry` is the log's entry at its index, and not one that was overwritten.
+    pub(crate) fn has(&self, entry: &Entry) -> bool {
+        if let Ok(at) = self
+            .changes
+            .binary_search_by_key(&entry.index, |change| change.index)
+        {
+            return self.changes[at] == *entry;
+        }
+        self.at(entry.index)
+            .is_some_and(|own| own.term == entry.term)
+    }
+
     /// Compares this log with a position in another member's. Both must have committed its index.
     pub fn compare(&self, theirs: Position) -> Overlap {
         match self.at(theirs.index) {
@@ -201,7 +207,6 @@ impl LogScan {
             .pop_if(|old| added.discards(old.index))
             .is_some()
         {}
-        self.entries.truncate(self.marks.len());
         let Some(entry) = added.entry.filter(|_| depth != Depth::Snapshots) else {
             return;
         };
@@ -213,7 +218,5 @@ impl LogScan {
         let previous = self.marks.last().copied().unwrap_or_default();
         self.marks
             .push(previous.after(std::slice::from_ref(&entry), 0));
-        self.entries
-            .extend((depth == Depth::Entries).then_some(entry));
     }
 }

@@ -20,6 +20,7 @@ use super::source::Source;
 use crate::database::Database;
 use crate::layout::SNAP;
 use crate::replay::offline::{apply_entries, offline_applier, open_store, without_commits};
+use crate::stored_log::is_conf_change;
 
 pub(crate) struct Replayed {
     store: Store,
@@ -71,13 +72,9 @@ fn replay(
     committed_only: bool,
 ) -> Result<Replayed, StartError> {
     let store = open_store(Backend::open(engine, backend)?, true)?;
-    let count = source
-        .entries
-        .partition_point(|entry| entry.index <= source.commit);
-    let (committed, tail) = source.entries.split_at(count);
     let mut warnings = source.warnings.clone();
     // The new cluster has other members. A learner only has to be right if it is the standby or becomes a voter.
-    let accepted: Vec<_> = promoted(&source.entries)
+    let accepted: Vec<_> = promoted(&source.log.conf_changes_where(is_conf_change))
         .chain([source.member_id])
         .collect();
     let verdicts =
@@ -92,12 +89,17 @@ fn replay(
     )?;
 
     // Those that the database already has rebuild the v2 store.
-    apply_entries(&mut applier, committed)?;
+    for entry in source.log.entries(0..source.commit + 1) {
+        apply_entries(&mut applier, &[entry?])?;
+    }
     let committed_revision = store.revision();
+    let uncommitted = source.log.last_index().saturating_sub(source.commit);
     if !committed_only {
-        apply_entries(&mut applier, tail)?;
-    } else if !tail.is_empty() {
-        warnings.push(format!("left out {} entries that are not known to be committed, but may have been acknowledged", tail.len()));
+        for entry in source.log.entries(source.commit + 1..u64::MAX) {
+            apply_entries(&mut applier, &[entry?])?;
+        }
+    } else if uncommitted > 0 {
+        warnings.push(format!("left out {uncommitted} entries that are not known to be committed, but may have been acknowledged"));
     }
 
     let cluster = applier.parts.cluster.read();
@@ -121,14 +123,12 @@ fn replay(
             alarm.member_id, alarm.alarm().as_str_name()
         ));
     }
-    let last = source
-        .entries
-        .iter()
-        .rfind(|entry| entry.index == applier.applied);
+    let is_replayed = applier.applied > source.log.snapshot_index;
+    let term = source.log.term_at(applier.applied).filter(|_| is_replayed);
     let recency = Recency {
         cluster_id: source.cluster_id,
         member_id: source.member_id,
-        term: last.map_or(source.applied.1, |entry| entry.term),
+        term: term.unwrap_or(source.applied.1),
         index: applier.applied,
         revision: store.revision(),
         committed_index: source.commit,

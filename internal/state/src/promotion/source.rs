@@ -5,7 +5,7 @@ use std::time::Duration;
 use varve_backend::{Engine, ErrorKind};
 use varve_machine::StartError;
 use varve_machine::apply::reconcile::Membership;
-use varve_proto::raftpb::Entry;
+use varve_raftnode::Bootstrapped;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
@@ -28,8 +28,8 @@ pub(crate) struct Source {
     /// The v2 store at the Raft snapshot.
     pub(super) v2: V2Store,
     pub(super) membership: Membership,
-    /// The entries after the snapshot.
-    pub(super) entries: Vec<Entry>,
+    /// Has the entries after the snapshot.
+    pub(super) log: Bootstrapped,
     pub(super) warnings: Vec<String>,
     _lock: Arc<dyn Engine>,
 }
@@ -91,7 +91,7 @@ impl Source {
             commit: boot.commit_index(),
             v2: plan.v2,
             membership,
-            entries: boot.entries_where(|_| true),
+            log: boot,
             warnings,
             _lock: own,
         })

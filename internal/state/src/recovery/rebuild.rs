@@ -14,6 +14,35 @@ use super::outcome::ReplayError;
 use super::replay::{apply_chain, open};
 use crate::layout::DB;
 use crate::replay::offline::apply_entry;
+use crate::stored_log::is_conf_change;
+
+/// Consecutive committed entries, which need not fit in memory.
+pub trait EntrySource: std::fmt::Debug {
+    /// Calls `visit` with each entry in order, until it fails.
+    fn each(
+        &self,
+        visit: &mut dyn FnMut(&Entry) -> Result<(), ReplayError>,
+    ) -> Result<(), ReplayError>;
+
+    /// Those that are conf changes.
+    fn conf_changes(&self) -> Vec<Entry>;
+}
+
+impl EntrySource for Vec<Entry> {
+    fn each(
+        &self,
+        visit: &mut dyn FnMut(&Entry) -> Result<(), ReplayError>,
+    ) -> Result<(), ReplayError> {
+        self.iter().try_for_each(visit)
+    }
+
+    fn conf_changes(&self) -> Self {
+        self.iter()
+            .filter(|entry| is_conf_change(entry))
+            .cloned()
+            .collect()
+    }
+}
 
 /// The input of a rebuild.
 #[derive(Debug)]
@@ -23,7 +52,7 @@ pub struct Rebuild<'a> {
     /// The directory for the new database. It is empty, or its file `db` is an earlier state of the same history.
     pub dir: &'a Path,
     /// Consecutive committed entries from the WAL.
-    pub entries: &'a [Entry],
+    pub entries: &'a dyn EntrySource,
     /// The index that the database must reach.
     pub index: u64,
     /// The limit for learners whose entries carry none, if the committed membership does not show their verdict.
@@ -66,10 +95,13 @@ impl Rebuild<'_> {
             let mut applier = open(self.fs, self.dir, Some(&base), manual)?;
             applier.parts.verdicts = self.verdicts(members);
             let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
-            let end = self
-                .entries
-                .partition_point(|entry| entry.index <= reached.index);
-            let own = Position::default().after(&self.entries[..end], reached.revision);
+            let mut own = Position::default();
+            self.entries.each(&mut |entry| {
+                if entry.index <= reached.index {
+                    own = own.after(std::slice::from_ref(entry), reached.revision);
+                }
+                Ok(())
+            })?;
             if own != reached || !own.has_fingerprint() {
                 return Err(failed(
                     reached.index,
@@ -81,7 +113,7 @@ impl Rebuild<'_> {
             open(self.fs, self.dir, None, manual)?
         };
         applier.parts.verdicts = self.verdicts(members);
-        for entry in self.entries {
+        self.entries.each(&mut |entry| {
             let index = entry.index;
             if index == applier.applied + 1 && index <= self.index {
                 apply_entry(&mut applier, entry)
@@ -89,7 +121,8 @@ impl Rebuild<'_> {
                 let store = &applier.parts.store;
                 while manual && store.step_compaction().map_err(StartError::from)? {}
             }
-        }
+            Ok(())
+        })?;
         if applier.applied < self.index {
             return Err(failed(
                 applier.applied + 1,
@@ -112,7 +145,7 @@ impl Rebuild<'_> {
 
     fn verdicts(&self, members: Option<&Cluster>) -> Box<dyn Verdicts> {
         let (members, known_to, limit) = (members.cloned(), self.index, self.max_learners);
-        let promoted: Vec<_> = promoted(self.entries).collect();
+        let promoted: Vec<_> = promoted(&self.entries.conf_changes()).collect();
         Box::new(move |index, id, cluster: &Cluster| match &members {
             Some(members) if index <= known_to => has_listed(members, id),
             _ => promoted.contains(&id) || learner_count(cluster) < limit,

@@ -2,6 +2,7 @@
 use std::path::Path;
 
 use varve_proto::raftpb::ConfChangeSingle;
+use varve_raft::Storage as _;
 use varve_vfs::SimFs;
 use varve_wal::WalOptions;
 

@@ -54,6 +54,16 @@ impl Chaos {
         let mut rng = Rng::new(seed);
         let members = if rng.below(3) == 0 { 5 } else { 3 };
         let settings = Settings {
+            snapshot_bytes: if seed.is_multiple_of(3) {
+                2000
+            } else {
+                u64::MAX
+            },
+            max_wal_bytes: if seed.is_multiple_of(3) {
+                4000
+            } else {
+                u64::MAX
+            },
             snapshot_count: 10 + rng.below(30),
             catch_up_entries: rng.below(10),
             log_bytes: if rng.below(2) == 0 { 400 } else { 1 << 20 },

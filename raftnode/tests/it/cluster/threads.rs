@@ -140,6 +140,8 @@ pub(super) fn start_ticking(
         pre_vote: true,
         advance_first_election: true,
         snapshot_count: 200,
+        snapshot_bytes: u64::MAX,
+        max_wal_bytes: u64::MAX,
         catch_up_entries: 20,
         log_bytes: 1 << 20,
         request_timeout: Duration::from_secs(7),

@@ -27,7 +27,7 @@ pub(crate) const ELECTION_TICKS: usize = 10;
 const PASSED_ON_ROUNDS: u32 = 20;
 /// How long a request waits for its outcome.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(7);
-const WAL: &str = "/member/wal";
+pub(crate) const WAL: &str = "/member/wal";
 const SNAP: &str = "/member/snap";
 
 /// What a member told.
@@ -91,6 +91,8 @@ pub(crate) struct Slot {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Settings {
     pub(crate) snapshot_count: u64,
+    pub(crate) snapshot_bytes: u64,
+    pub(crate) max_wal_bytes: u64,
     pub(crate) catch_up_entries: u64,
     pub(crate) log_bytes: usize,
     pub(crate) commit_every: u64,
@@ -102,6 +104,8 @@ impl Default for Settings {
     fn default() -> Self {
         Self {
             snapshot_count: 1_000_000,
+            snapshot_bytes: u64::MAX,
+            max_wal_bytes: u64::MAX,
             catch_up_entries: 5,
             log_bytes: 1 << 20,
             commit_every: 7,
@@ -198,6 +202,8 @@ impl World {
             pre_vote: true,
             advance_first_election: true,
             snapshot_count: settings.snapshot_count,
+            snapshot_bytes: settings.snapshot_bytes,
+            max_wal_bytes: settings.max_wal_bytes,
             catch_up_entries: settings.catch_up_entries,
             log_bytes: settings.log_bytes,
             request_timeout: PATIENCE,

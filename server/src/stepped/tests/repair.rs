@@ -245,36 +245,6 @@ fn every_commit_records_the_last_applied_entry() {
 }
 
 #[test]
-fn an_examination_keeps_no_request() {
-    let member = Stopped::new(EngineKind::Btree);
-    let fs = member.disk_with(None);
-    let files = member.files(&fs);
-    assert!(
-        files
-            .plan(None, None)
-            .unwrap()
-            .found
-            .scan
-            .entries
-            .is_empty()
-    );
-    // Without the `.snap` files, the log is read from its beginning.
-    fs.remove_dir_all(&files.dir.snap).unwrap();
-    fs.create_dir_all(&files.dir.snap, 0o700).unwrap();
-    let boot = varve_raftnode::open_filtered(
-        &files.fs,
-        &files.dir.wal,
-        &files.dir.snap,
-        files.wal,
-        &|_| false,
-        Some(|entry| entry.r#type != 0),
-    )
-    .unwrap();
-    let kept = boot.entries_where(|entry| entry.data.is_some());
-    assert!(boot.last_index() > 20 && kept.len() == 1, "{kept:?}");
-}
-
-#[test]
 fn the_journal_of_varve_0_2_is_read() {
     let member = Stopped::new(EngineKind::Btree);
     let fs = member.disk_with(None);

@@ -2,6 +2,7 @@
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use varve_backend::{Backend, BackendOptions, Direction, Engine, KeyRange, MemoryEngine};
 use varve_machine::StartError;
 use varve_machine::apply::changes_v2;
@@ -43,7 +44,7 @@ pub(super) fn start_after_restore(
         return Ok(());
     }
     // The snapshot held only the initial members, which the entries of the first term add.
-    let initial = boot.entries_where(|entry| entry.term == FIRST_TERM);
+    let initial = boot.conf_changes_where(|entry| entry.term == FIRST_TERM);
     if let Some(last) = initial.last() {
         let cluster = preview(Cluster::new(boot.cluster_id, boot.node_id), &initial, None);
         let v2 = with_members(V2Store::new(), &cluster)?;
@@ -75,7 +76,14 @@ pub(super) fn start_at_database(
     if lacks_voters {
         v2 = with_members(v2, &rows.cluster)?;
     }
-    let mut entries = boot.entries_where(|entry| entry.index <= index && changes_v2(entry));
+    let mut entries = Vec::new();
+    for entry in boot.entries(0..index.saturating_add(1)) {
+        let entry = entry?;
+        if changes_v2(&entry) {
+            let data = entry.data.as_deref().map(Bytes::copy_from_slice);
+            entries.push(Entry { data, ..entry });
+        }
+    }
     let snapshot = boot.snapshot.clone().unwrap_or_default();
     let records = Records::new(rows.clone(), &snapshot.metadata, &v2, &entries)?;
     let had_other_voters = records.are_unrelated();

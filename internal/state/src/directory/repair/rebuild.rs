@@ -2,11 +2,15 @@
 use std::error::Error;
 
 use varve_archive::Chain;
+use varve_machine::StartError;
+use varve_proto::raftpb::Entry;
 use varve_vfs::durable;
+use varve_wal::outline::Outline;
 
 use super::difference::difference;
-use crate::evidence::{Depth, Examination, Files, Image};
-use crate::recovery::rebuild::Rebuild;
+use crate::evidence::{Depth, Examination, Files, Image, LogScan};
+use crate::recovery::outcome::ReplayError;
+use crate::recovery::rebuild::{EntrySource, Rebuild};
 
 /// Why a source is unusable.
 pub type Failure = Box<dyn Error + Send + Sync>;
@@ -17,6 +21,47 @@ pub enum Base<'a> {
     Empty,
     Peer(&'a Image),
     Archive(&'a mut Chain),
+}
+
+/// The entries of `scan` up to `last`, which are read from the WAL again.
+#[derive(Debug)]
+struct StoredEntries<'a> {
+    files: &'a Files,
+    scan: LogScan,
+    last: u64,
+}
+
+impl EntrySource for StoredEntries<'_> {
+    fn each(
+        &self,
+        visit: &mut dyn FnMut(&Entry) -> Result<(), ReplayError>,
+    ) -> Result<(), ReplayError> {
+        let Some(mut next) = self.scan.first_index() else {
+            return Ok(());
+        };
+        let mut outcome = Ok(());
+        let read = Outline::scan(&self.files.fs, &self.files.dir.wal, |_, added| {
+            if let Some(entry) = added.entry
+                && entry.index == next
+                && next <= self.last
+                && self.scan.has(&entry)
+            {
+                outcome = visit(&entry);
+                next += 1;
+            }
+            outcome.is_err() || next > self.last
+        });
+        read.map_err(|error| StartError::Raft(error.into()))?;
+        outcome
+    }
+
+    fn conf_changes(&self) -> Vec<Entry> {
+        let changes = self.scan.changes.iter();
+        changes
+            .filter(|entry| entry.index <= self.last)
+            .cloned()
+            .collect()
+    }
 }
 
 impl Files {
@@ -48,12 +93,15 @@ impl Files {
             }
             Base::Archive(chain) => Some(chain),
         };
-        let entries = self.scan(Depth::Entries)?.entries;
+        let entries = StoredEntries {
+            files: self,
+            scan: self.scan(Depth::Fingerprints)?,
+            last: found.commit.max(index),
+        };
         let rebuild = Rebuild {
             fs: &self.fs,
             dir: &scratch,
-            entries: &entries
-                [..entries.partition_point(|entry| entry.index <= found.commit.max(index))],
+            entries: &entries,
             index,
             // The target's membership shows which learners were accepted.
             max_learners: usize::MAX,
