@@ -34,6 +34,9 @@ enum Command {
         /// Path of the snapshot file to write, or - for standard output.
         #[arg(value_name = "FILE", required = true, num_args = 1, action = clap::ArgAction::Set)]
         args: Vec<PathBuf>,
+        /// Check a single endpoint too: fail unless its member proves that it is up to date, and has no CORRUPT alarm.
+        #[arg(long)]
+        require_healthy: bool,
     },
     /// Print the status of a snapshot file (deprecated: use `varveutl snapshot status`).
     Status {
@@ -69,8 +72,11 @@ fn run_offline(
 
 impl Snapshot {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let args = match self.command {
-            Command::Save { args } => args,
+        let (args, require_healthy) = match self.command {
+            Command::Save {
+                args,
+                require_healthy,
+            } => (args, require_healthy),
             Command::Status { args, offline } => {
                 return run_offline(context, offline, SnapshotCommand::Status { files: args });
             }
@@ -96,6 +102,11 @@ impl Snapshot {
         }
         // Outside the download's timeout, which would hide the cause.
         context.connect(&client).await.map_err(as_interrupted)?;
+        if require_healthy {
+            // On the download's own connection, because an endpoint can stand for several members.
+            let member = client.clone().with_timeout(context.global.command_timeout);
+            source::confirm(&member).await.map_err(as_interrupted)?;
+        }
         // Dropping the download on a signal removes the partial file.
         let saving = async {
             tokio::select! {

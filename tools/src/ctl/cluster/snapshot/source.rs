@@ -1,4 +1,4 @@
-//! Chooses the member that `snapshot save` downloads from, if it is given several endpoints.
+//! Chooses the member that `snapshot save` downloads from, and checks that it is healthy.
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, StatusRequest};
 use varve_client::{Client, Code, Error};
 
@@ -36,19 +36,36 @@ pub(super) async fn choose(context: &Context) -> Result<String, Failure> {
     chosen.ok_or_else(|| Failure::new(Exit::Error, text))
 }
 
+/// Fails unless `member` is up to date and not known to be corrupt. A learner passes if it serves linearizable reads.
+pub(super) async fn confirm(member: &Client) -> Result<(), Failure> {
+    let flaw = match member.status(StatusRequest {}).await {
+        Ok(status) => flaw(member, status.header.unwrap_or_default().member_id).await,
+        Err(error) => Some(words(&error)),
+    };
+    flaw.map_or(Ok(()), |flaw| {
+        let text = format!("the member is not healthy: {flaw}");
+        Err(Failure::new(Exit::Error, text))
+    })
+}
+
+/// Why the member's snapshot could be stale or corrupt.
+async fn flaw(member: &Client, id: u64) -> Option<String> {
+    match is_corrupt(member, id).await {
+        Ok(is_corrupt) => is_corrupt.then(|| "it has a CORRUPT alarm".to_owned()),
+        Err(error) => Some(format!(
+            "failed to confirm that it is up to date: {}",
+            words(&error)
+        )),
+    }
+}
+
 async fn examine(member: Client) -> Result<Candidate, Error> {
     let status = member.status(StatusRequest {}).await?;
     let header = status.header.unwrap_or_default();
     let flaw = if status.is_learner {
         Some("it is a learner".to_owned())
     } else {
-        match is_corrupt(&member, header.member_id).await {
-            Ok(is_corrupt) => is_corrupt.then(|| "it has a CORRUPT alarm".to_owned()),
-            Err(error) => Some(format!(
-                "failed to confirm that it is up to date: {}",
-                words(&error)
-            )),
-        }
+        flaw(&member, header.member_id).await
     };
     Ok(Candidate {
         cluster_id: header.cluster_id,
