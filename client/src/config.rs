@@ -37,7 +37,8 @@ pub struct Config {
     /// Whether to retry until the request timeout while no server is reachable (gRPC's "wait for ready"), instead
     /// of failing after 100 attempts.
     pub wait_for_ready: bool,
-    /// Idle time before a keepalive ping, raised to at least 10 s. `None` or zero disables pings.
+    /// Idle time before a keepalive ping, raised to at least 10 s, which is the default. `None` or zero disables pings,
+    /// and a request or a watch can then wait indefinitely on a frozen member.
     pub keepalive_time: Option<Duration>,
     /// Time to wait for a ping response before closing the connection. Zero means 20 s.
     pub keepalive_timeout: Duration,
@@ -84,7 +85,7 @@ impl Config {
             dial_timeout: Duration::from_secs(5),
             request_timeout: None,
             wait_for_ready: false,
-            keepalive_time: None,
+            keepalive_time: Some(Duration::from_secs(10)),
             keepalive_timeout: Duration::from_secs(20),
             keepalive_without_stream: false,
             max_send_bytes: 2 << 20,

@@ -149,6 +149,16 @@ impl Dialer {
 mod tests {
     use super::*;
 
+    /// By default, etcd and Varve disconnect a client that pings more often than every 5 s, or without a request.
+    #[test]
+    fn the_default_keepalive_is_within_the_servers_policy() {
+        let keepalive = Dialer::new(&Config::new(["a:1"]))
+            .unwrap()
+            .keepalive
+            .unwrap();
+        assert!(keepalive.interval > Duration::from_secs(5) && !keepalive.while_idle);
+    }
+
     #[test]
     fn keepalive_settings_follow_grpc_go() {
         for (time, timeout, expected) in
