@@ -12,7 +12,7 @@ async fn main() -> Result<(), Error> {
     let lock = mutex.lock().await?;
     println!("{:?} is ours", lock.key());
     tokio::select! {
-        () = session.ended() => println!("the lock may belong to somebody else now"),
+        () = lock.lost() => println!("the lock may belong to somebody else now"),
         written = write_report(&client, &lock) => println!("written: {}", written?),
     }
     lock.unlock().await?;

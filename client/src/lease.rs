@@ -83,6 +83,24 @@ impl KeepAlive {
         }
     }
 
+    /// Waits until a response shows that the lease lasts beyond `time`, and returns its new expiry. The future does not
+    /// keep the lease alive, and never completes if the lease ends first.
+    pub(crate) fn renewal(&self, time: Instant) -> impl Future<Output = Instant> + Send + use<> {
+        let mut beats = self.beats.clone();
+        async move {
+            loop {
+                if let Beat::Alive(_, until) = *beats.borrow_and_update()
+                    && until > time
+                {
+                    return until;
+                }
+                if beats.changed().await.is_err() {
+                    return std::future::pending().await;
+                }
+            }
+        }
+    }
+
     /// Whether [`Self::ended`] would return at once.
     pub fn is_ended(&self) -> bool {
         match *self.beats.borrow() {

@@ -45,7 +45,14 @@ pub(crate) fn command_line() -> clap::Command {
 }
 
 /// Runs a command line, whose first word is the program's name.
+///
+/// `lock` starts the current executable again to supervise its command, so call this from `main` with the process's arguments.
 pub fn run(args: Vec<OsString>) -> ExitCode {
+    if let [name, program, args @ ..] = &*args
+        && name == turns::guard::NAME
+    {
+        return turns::guard::run(program, args);
+    }
     let failure = match start(args) {
         Ok(code) => return code,
         Err(failure) => failure,

@@ -21,7 +21,7 @@ pub struct Election(Queue);
 
 /// The leadership of an election. Dropping it resigns in the background; [`Self::resign`] waits for completion.
 ///
-/// Leadership is lost when the [session ends](Session::ended).
+/// Stop leading when the leadership is [lost](Self::lost).
 #[derive(Debug)]
 #[must_use = "dropping this resigns"]
 pub struct Leadership(Ticket);
@@ -91,6 +91,12 @@ impl Leadership {
     /// The session that leads.
     pub fn session(&self) -> &Session {
         self.0.session()
+    }
+
+    /// Waits until the leadership is lost, because its key was deleted or its [session ended](Session::ended). It watches
+    /// the key, so it notices a revoked lease before the session does.
+    pub async fn lost(&self) {
+        self.0.gone().await;
     }
 
     /// Updates the leader's value without a new election.

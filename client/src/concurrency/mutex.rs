@@ -12,7 +12,7 @@ pub struct Mutex(Queue);
 
 /// A held lock. Dropping it unlocks in the background; [`Self::unlock`] waits for completion.
 ///
-/// The lock is lost when the [session ends](Session::ended). A process that pauses for longer than the TTL notices
+/// Stop working when the lock is [lost](Self::lost). A process that pauses for longer than the TTL notices
 /// too late, so guard its writes with [`Self::is_owner`].
 #[derive(Debug)]
 #[must_use = "the lock is released when this is dropped"]
@@ -75,6 +75,12 @@ impl LockGuard {
     /// The session that holds the lock.
     pub fn session(&self) -> &Session {
         self.0.session()
+    }
+
+    /// Waits until the lock is lost, because its key was deleted or its [session ended](Session::ended). It watches the key,
+    /// so it notices a revoked lease before the session does.
+    pub async fn lost(&self) {
+        self.0.gone().await;
     }
 
     /// Releases the lock, and waits until other clients can acquire it.

@@ -8,7 +8,7 @@
 //! 4. A delayed delete cannot remove a later ticket's key: it is conditional on a create revision that no later ticket
 //!    adopts, or the key is retired.
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
@@ -112,9 +112,8 @@ impl Queue {
     }
 
     async fn enter_as(&self, mut sole: KeyGuard, value: Bytes) -> Result<Entered, Error> {
-        if self.session.is_ended() {
-            return Err(Error::LeaseGone);
-        }
+        // A holder must know when its lease can expire.
+        self.session.renewed_beyond(Instant::now()).await?;
         if let Some(revision) = sole.deleting {
             remove(self.session.client(), &mut sole, &self.key, revision).await?;
         }
@@ -232,6 +231,32 @@ impl Ticket {
         created_at(self.key.clone(), self.revision)
     }
 
+    /// Waits until the key is deleted or the session ends.
+    pub(super) async fn gone(&self) {
+        let client = &self.session.client().seeking_leader();
+        let deleted = async {
+            // The key existed at this revision.
+            let mut revision = self.header.revision;
+            while !matches!(deletion(client, self.key.clone(), revision).await, Ok(true)) {
+                if let Ok(answer) = client.get(self.key.clone()).await {
+                    if !answer
+                        .kvs
+                        .iter()
+                        .any(|kv| kv.create_revision == self.revision)
+                    {
+                        return;
+                    }
+                    revision = answer.header.map_or(revision, |header| header.revision);
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        };
+        tokio::select! {
+            () = self.session.ended() => {}
+            () = Box::pin(deleted) => {}
+        }
+    }
+
     /// Deletes the key.
     pub(super) async fn leave(mut self) -> Result<(), Error> {
         if let Some(Place { sole, .. }) = &mut self.place {
@@ -345,8 +370,8 @@ fn oldest(range: RangeRequest) -> RangeRequest {
     }
 }
 
-/// Waits until a key is deleted that existed at this revision.
-async fn deletion(client: &Client, key: Bytes, revision: i64) -> Result<(), Error> {
+/// Waits until a key is deleted that existed at this revision. Returns false if the watch ended without showing that.
+async fn deletion(client: &Client, key: Bytes, revision: i64) -> Result<bool, Error> {
     let request = WatchCreateRequest {
         key,
         // Older etcd versions accept a watch from the compaction revision, but omit a deletion at that revision.
@@ -356,7 +381,7 @@ async fn deletion(client: &Client, key: Bytes, revision: i64) -> Result<(), Erro
     let mut watcher = match client.watch(request).await {
         Ok(watcher) => watcher,
         // The caller looks again.
-        Err(Error::Compacted { .. }) => return Ok(()),
+        Err(Error::Compacted { .. }) => return Ok(false),
         Err(error) => return Err(error),
     };
     while let Some(answer) = watcher.next().await {
@@ -364,12 +389,12 @@ async fn deletion(client: &Client, key: Bytes, revision: i64) -> Result<(), Erro
             Ok(answer) => {
                 let mut events = answer.events.iter();
                 if events.any(|event| event.r#type() == EventType::Delete) {
-                    return Ok(());
+                    return Ok(true);
                 }
             }
-            Err(Error::Compacted { .. }) => return Ok(()),
+            Err(Error::Compacted { .. }) => return Ok(false),
             Err(error) => return Err(error),
         }
     }
-    Ok(())
+    Ok(false)
 }

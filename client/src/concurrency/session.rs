@@ -1,6 +1,6 @@
 //! A process as the others see it: a lease that lives while the process does.
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseRevokeRequest};
@@ -22,7 +22,7 @@ const DEFAULT_TTL: Duration = Duration::from_mins(1);
 /// let session = Session::new(&client, 10).await?;
 /// let lock = Mutex::new(&session, "jobs/nightly").lock().await?;
 /// tokio::select! {
-///     () = session.ended() => println!("the lock may have been lost"),
+///     () = lock.lost() => println!("the lock may have been lost"),
 ///     () = work() => lock.unlock().await?,
 /// }
 /// # Ok(())
@@ -51,7 +51,10 @@ impl Session {
         };
         let lease = client.lease_grant(grant).await?;
         let ttl = Duration::from_secs(lease.ttl.unsigned_abs());
-        Ok(Self::start(client, lease.id, ttl))
+        let session = Self::start(client, lease.id, ttl);
+        // Until the first renewal, `ended` would not know when the lease expires.
+        session.renewed_beyond(Instant::now()).await?;
+        Ok(session)
     }
 
     /// Creates a session from an existing lease.
@@ -91,6 +94,24 @@ impl Session {
         tokio::select! {
             () = end => {}
             _ = closed.changed() => {}
+        }
+    }
+
+    /// Waits until the lease is known to last beyond `time`, and returns the earliest time at which it can then expire.
+    /// Work that takes time to stop can thus stop before the session ends. A revocation ends the lease at any time.
+    ///
+    /// # Errors
+    /// [`Error::LeaseGone`] if the session ends first.
+    pub async fn renewed_beyond(&self, time: Instant) -> Result<Instant, Error> {
+        let renewal = |kept: &KeepAlive| kept.renewal(time.into());
+        let renewal = self.0.kept.borrow().as_ref().map(renewal);
+        let renewal = renewal
+            .filter(|_| !self.is_ended())
+            .ok_or(Error::LeaseGone)?;
+        tokio::select! {
+            biased;
+            () = self.ended() => Err(Error::LeaseGone),
+            expiry = renewal => Ok(expiry.into_std()),
         }
     }
 

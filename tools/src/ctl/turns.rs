@@ -1,5 +1,7 @@
 //! Commands by which processes take turns.
+mod descendants;
 pub(crate) mod elect;
+pub(crate) mod guard;
 pub(crate) mod lock;
 
 use tokio::signal::unix::{SignalKind, signal};

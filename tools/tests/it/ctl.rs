@@ -9,6 +9,9 @@ use varve_archive::{format_time, unix_ms};
 use crate::against_etcd::Etcd;
 use crate::tool::varvectl;
 
+mod backup;
+mod lock;
+
 struct Ctl {
     endpoint: String,
 }

@@ -86,7 +86,7 @@ async fn campaign(
     };
     tokio::select! {
         signal = signal => signal?,
-        () = session.ended() => {
+        () = leadership.lost() => {
             return Err(Failure::new(Exit::Error, "elect: session expired"));
         }
         Err(failure) = show => return Err(failure),

@@ -1,19 +1,25 @@
 //! `lock`: holds a lock until a signal, or while a command runs.
 use std::ffi::{OsStr, OsString};
 use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
+use std::os::unix::process::ExitStatusExt as _;
 use std::pin::pin;
+use std::process::ExitStatus;
+use std::time::{Duration, Instant};
 
 use clap::Args;
 use varve_client::{LockGuard, Mutex, Session};
 
+use super::guard::{Guard, Report};
 use super::{SESSION_TTL, close, interrupted, release};
 use crate::ctl::child;
 use crate::ctl::context::{Context, checked};
-use crate::ctl::failure::{Exit, Failure, io_words};
+use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::Answer;
 use crate::flags::values;
 
 /// Holds a lock until interrupted or until a command exits.
+///
+/// The command and its child processes are stopped before the lock's lease can expire, and killed if the lock is revoked.
 #[derive(Debug, Args)]
 pub(crate) struct Lock {
     /// Lock name, then an optional command to run while holding the lock. Put `--` before a command that has flags.
@@ -52,10 +58,10 @@ impl Lock {
         };
         let outcome = match command.split_first() {
             // Signals are ignored: the terminal also sends them to the command, which needs the lock until it exits.
-            Some((program, args)) => work(program, args, &lock).await,
+            Some((program, args)) => work(program, args, &lock, ttl).await,
             None => tokio::select! {
                 signal = signal => signal.map_err(Failure::from),
-                () = session.ended() => Err(Failure::new(Exit::Error, "session expired")),
+                () = lock.lost() => Err(Failure::new(Exit::Error, "session expired")),
                 Err(failure) = show(context, &lock) => Err(failure),
             },
         };
@@ -75,16 +81,59 @@ async fn show(context: &Context, lock: &LockGuard) -> Result<(), Failure> {
     context.print(&Answer::Get(key))
 }
 
-async fn work(program: &OsStr, args: &[OsString], lock: &LockGuard) -> Result<(), Failure> {
-    let mut command = child::command(program, args);
-    command
-        .env("ETCD_LOCK_KEY", OsStr::from_bytes(lock.key()))
-        .env("ETCD_LOCK_REV", lock.header().revision.to_string());
-    let mut child = command.spawn().map_err(|error| {
-        let (program, why) = (program.display(), io_words(&error));
-        Failure::new(Exit::Error, format_args!("fork/exec {program}: {why}"))
-    })?;
-    let status = child.wait().await?;
+/// Runs the command for as long as the lock is certain to be held.
+async fn work(
+    program: &OsStr,
+    args: &[OsString],
+    lock: &LockGuard,
+    ttl: i64,
+) -> Result<(), Failure> {
+    let failed = |text: String| Failure::new(Exit::Error, text);
+    // The command gets SIGTERM with a quarter of the TTL left, and SIGKILL with a tenth.
+    let ttl = Duration::from_secs(ttl.unsigned_abs());
+    let (margin, grace) = (ttl / 10, ttl * 3 / 20);
+    let session = lock.session();
+    let mut expiry = session.renewed_beyond(Instant::now() + ttl / 3).await?;
+    let revision = OsString::from(lock.header().revision.to_string());
+    let variables = [
+        ("ETCD_LOCK_KEY", OsStr::from_bytes(lock.key())),
+        ("ETCD_LOCK_REV", &*revision),
+    ];
+    let mut guard = Guard::start(program, args, variables)
+        .map_err(|error| failed(format!("failed to supervise the command: {error}")))?;
+    let mut lost = pin!(lock.lost());
+    let report = loop {
+        guard
+            .extend(expiry.checked_sub(margin).unwrap_or(expiry), grace)
+            .await;
+        tokio::select! {
+            biased;
+            report = guard.report() => break report.ok_or("its supervisor was killed"),
+            () = &mut lost => break Err("the lock was lost"),
+            Ok(later) = session.renewed_beyond(expiry) => expiry = later,
+        }
+    };
+    let report = match report {
+        Ok(report) => report,
+        Err(cause) => {
+            return Err(failed(match guard.kill().await {
+                Ok(()) => format!("killed the command, because {cause}"),
+                Err(error) => format!("failed to kill the command after {cause}: {error}"),
+            }));
+        }
+    };
+    guard.finish().await;
+    match report {
+        Report::Exited(status) => outcome(ExitStatus::from_raw(status)),
+        Report::Stopped => Err(Failure::new(
+            Exit::Error,
+            "stopped the command, because the lock's lease could not be renewed in time",
+        )),
+        Report::Failed(text) => Err(failed(text)),
+    }
+}
+
+fn outcome(status: ExitStatus) -> Result<(), Failure> {
     if status.success() {
         return Ok(());
     }
