@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use age::{DecryptError, Decryptor, Encryptor, Identity, Recipient, pq, x25519};
+use aws_lc_rs::digest::{SHA256, digest};
 
 use crate::error::{ArchiveError, Result};
 use crate::store::Content;
@@ -14,6 +15,8 @@ use crate::store::Content;
 pub struct Keys {
     recipient: Arc<dyn Recipient + Send + Sync>,
     identities: Vec<Arc<dyn Identity + Send + Sync>>,
+    /// The ID of each identity.
+    ids: Vec<String>,
 }
 
 impl fmt::Debug for Keys {
@@ -25,9 +28,8 @@ impl fmt::Debug for Keys {
 impl Keys {
     /// Reads a key file, as written by `age-keygen` or [`Keys::generate`].
     pub fn load(path: &Path) -> Result<Self> {
-        let text =
-            std::fs::read_to_string(path).map_err(ArchiveError::io("read the key file", path))?;
-        Self::parse(&text).map_err(|error| {
+        let bytes = std::fs::read(path).map_err(ArchiveError::io("read the key file", path))?;
+        Self::parse(&decode_text(&bytes)).map_err(|error| {
             ArchiveError::Other(format!("invalid key file {}: {error}", path.display()))
         })
     }
@@ -35,30 +37,54 @@ impl Keys {
     /// Parses the contents of a key file. Errors never quote them.
     pub fn parse(text: &str) -> Result<Self> {
         let mut keys: Option<Self> = None;
-        for (number, line) in (1..).zip(text.lines().map(str::trim)) {
+        // Concatenated files have a byte order mark in the middle.
+        let text = text.replace('\u{feff}', "").replace("\r\n", "\n");
+        for (number, line) in (1..).zip(text.split(['\n', '\r']).map(str::trim)) {
             let key = if line.is_empty() || line.starts_with('#') {
                 continue;
             } else if let Ok(key) = line.parse::<x25519::Identity>() {
-                Self {
-                    recipient: Arc::new(key.to_public()),
-                    identities: vec![Arc::new(key)],
-                }
+                Self::single(key.to_public(), Arc::new(key))
             } else if let Ok(key) = line.parse::<pq::Identity>() {
-                Self {
-                    recipient: Arc::new(key.to_public()),
-                    identities: vec![Arc::new(key)],
-                }
+                Self::single(key.to_public(), Arc::new(key))
             } else {
                 return Err(ArchiveError::Other(format!(
                     "line {number} is not an age secret key (AGE-SECRET-KEY-1...)"
                 )));
             };
             match &mut keys {
-                Some(keys) => keys.identities.extend(key.identities),
+                Some(keys) => {
+                    keys.identities.extend(key.identities);
+                    keys.ids.extend(key.ids);
+                }
                 None => keys = Some(key),
             }
         }
         keys.ok_or_else(|| ArchiveError::Other("no key found".to_owned()))
+    }
+
+    fn single(
+        recipient: impl Recipient + fmt::Display + Send + Sync + 'static,
+        identity: Arc<dyn Identity + Send + Sync>,
+    ) -> Self {
+        let hash = digest(&SHA256, recipient.to_string().as_bytes());
+        let id = hash.as_ref()[..8]
+            .iter()
+            .fold(0, |id, byte| (id << 8) | u64::from(*byte));
+        Self {
+            recipient: Arc::new(recipient),
+            identities: vec![identity],
+            ids: vec![format!("{id:016x}")],
+        }
+    }
+
+    /// Identifies the key that encrypts, by a hash of its public key.
+    pub(crate) fn id(&self) -> &str {
+        &self.ids[0]
+    }
+
+    /// Whether one of the keys has this ID.
+    pub(crate) fn contains(&self, id: &str) -> bool {
+        self.ids.iter().any(|own| own == id)
     }
 
     /// Returns the contents of a new key file.
@@ -80,6 +106,17 @@ impl Keys {
         content(&mut writer)?;
         writer.finish().map(drop)
     }
+}
+
+/// Windows PowerShell saves redirected output as UTF-16. Only a comment can have characters that are not ASCII.
+fn decode_text(bytes: &[u8]) -> String {
+    let unit: fn([u8; 2]) -> u16 = match bytes {
+        [0xff, 0xfe, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] => u16::from_be_bytes,
+        _ => return String::from_utf8_lossy(bytes).into_owned(),
+    };
+    let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
+    String::from_utf16_lossy(&units)
 }
 
 /// Opens the encrypted object at `path`.

@@ -98,12 +98,37 @@ pub enum ArchiveError {
         /// Whether the key is missing or wrong.
         reason: &'static str,
     },
+    /// The member does not write to the archive, because that would do harm.
+    #[error("archiving is paused: {detail}")]
+    #[non_exhaustive]
+    Paused {
+        /// The kind of harm.
+        reason: Pause,
+        /// The evidence and the remedy.
+        detail: String,
+    },
     /// An invalid setting, or a failure of the member.
     #[error("{0}")]
     Other(String),
 }
 
+/// Why a member does not write to its archive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pause {
+    /// The archive is encrypted, and the member lacks its key.
+    Encryption,
+    /// The archive is on the member's file system, and the member needs the remaining space.
+    DiskSpace,
+}
+
 impl ArchiveError {
+    pub(crate) fn pause(&self) -> Option<Pause> {
+        match self {
+            Self::Paused { reason, .. } => Some(*reason),
+            _ => None,
+        }
+    }
+
     /// Whether the error proves that data is lost. After any other error, a retry may succeed.
     pub fn is_data_loss(&self) -> bool {
         match self {

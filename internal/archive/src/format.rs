@@ -1,6 +1,7 @@
 //! The stored formats; see `docs/formats/archive.md`.
 pub(crate) mod manifest;
 pub(crate) mod name;
+mod padding;
 pub(crate) mod position;
 pub(crate) mod segment;
 

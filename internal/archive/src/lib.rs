@@ -7,7 +7,7 @@
 //! histories and plans a restore, which the caller replays from a [`Chain`].
 //!
 //! Entries and snapshots are opaque to this crate, with one requirement: the data of every non-empty normal entry
-//! must be unique, for example because it contains a request ID.
+//! must be unique, for example because it contains a request ID. A [`Redactor`] removes credentials from them.
 //!
 //! See `docs/formats/archive.md` for the format and `docs/adr/0017-archive-histories.md` for the safety argument.
 //!
@@ -38,7 +38,7 @@ mod write;
 pub use bugs::SeededBug;
 pub use clock::{Clock, SystemClock, TIME_RESOLUTION_MS, format_time, unix_ms};
 pub use encryption::Keys;
-pub use error::ArchiveError;
+pub use error::{ArchiveError, Pause};
 #[cfg(feature = "fuzzing")]
 pub use format::fuzz;
 pub use format::manifest::{Checkpoint, Origin, Parent, Policy, Writer};
@@ -51,9 +51,10 @@ pub use repository::Repository;
 pub use store::directory::Directory;
 pub use store::{Content, Store, check_url};
 pub use write::archiver::{Archiver, Task};
-pub use write::context::{Local, PendingDatabase, Source};
+pub use write::context::{Local, PendingDatabase, Redactor, Source};
 pub use write::health::Health;
 pub use write::recorder::Recorder;
+pub use write::space::{SharedDisk, Space};
 pub use write::threads::ArchiveThreads;
 
 #[cfg(test)]

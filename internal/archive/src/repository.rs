@@ -145,7 +145,7 @@ impl Repository {
         )?))
     }
 
-    fn read(&self, object: &Object) -> Result<Bytes> {
+    pub(crate) fn read(&self, object: &Object) -> Result<Bytes> {
         let stored = self.read_raw(object, 0..object.bytes)?;
         if !object.name.is_encrypted {
             return Ok(stored);

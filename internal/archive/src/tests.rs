@@ -14,6 +14,7 @@ use crate::error::Result;
 use crate::*;
 
 mod formats;
+mod guards;
 mod histories;
 mod maintenance;
 mod times;
@@ -70,6 +71,12 @@ impl Source for Arc<Toy> {
     }
 }
 
+impl SharedDisk for Arc<Mutex<Option<Space>>> {
+    fn space(&self) -> Option<Space> {
+        *self.lock()
+    }
+}
+
 fn entry(index: usize, data: &str) -> Entry {
     Entry {
         r#type: 0,
@@ -82,6 +89,9 @@ fn entry(index: usize, data: &str) -> Entry {
 /// An archive and the settings of the next member to start.
 struct Site {
     disk: SimFs,
+    /// Replaces `disk` as the way to the archive.
+    hooked: Option<DynFs>,
+    space: Arc<Mutex<Option<Space>>>,
     clock: Arc<TestClock>,
     keys: Option<Keys>,
     keep: Duration,
@@ -111,6 +121,8 @@ impl Site {
         let (keep, writer) = (Duration::from_hours(1), Writer::new(1, 1, "a", "token"));
         Self {
             disk: SimFs::new(),
+            hooked: None,
+            space: Arc::default(),
             clock: Arc::default(),
             keys: None,
             keep,
@@ -121,8 +133,8 @@ impl Site {
     }
 
     fn repository(&self) -> Repository {
-        Repository::new(Arc::new(Directory::new(self.disk.shared(), "/")))
-            .with_keys(self.keys.clone())
+        let fs = self.hooked.clone().unwrap_or_else(|| self.fs());
+        Repository::new(Arc::new(Directory::new(fs, "/"))).with_keys(self.keys.clone())
     }
 
     fn archive(&self) -> Archive {
@@ -164,7 +176,8 @@ impl Site {
             "/".into(),
             wal_dir.into(),
             nonce,
-        );
+        )
+        .with_disk(self.space.clone());
         let policy = Policy::new(Duration::from_millis(100), self.keep, self.max_bytes);
         let archiver = Archiver::new(
             self.repository(),

@@ -37,6 +37,9 @@ pub(crate) struct Manifest {
     #[serde(default)]
     pub(crate) excludes: BTreeSet<String>,
     pub(crate) checkpoint: Option<Checkpoint>,
+    /// Identifies the key that encrypts the timeline. Varve 0.5 and earlier did not record it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) key_id: Option<String>,
 }
 
 /// How far a timeline has been written.

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 use varve_proto::raftpb::{Entry, EntryType};
 use xxhash_rust::xxh3::{xxh3_64, xxh3_64_with_seed};
 
+use super::padding::pad_to_hash;
 use crate::bugs::SeededBug;
 
 /// An unknown fingerprint, which proves nothing.
@@ -115,6 +116,13 @@ pub(crate) fn fingerprint(previous: u64, entries: &[Entry]) -> u64 {
     })
 }
 
+/// Replaces the data of a request with the protobuf `message`, padded so that the entry keeps its fingerprint.
+pub(crate) fn replace_request(entry: &mut Entry, message: &[u8]) {
+    let seed = hash([UNKNOWN, entry.term, entry.index]);
+    let original = xxh3_64_with_seed(entry.data.as_deref().unwrap_or_default(), seed);
+    entry.data = Some(pad_to_hash(message, seed, original).freeze());
+}
+
 fn extend(previous: u64, term: u64, index: u64, data: &[u8]) -> u64 {
     if SeededBug::IndexIdentifiesEntry.is_enabled() {
         return index;
@@ -122,7 +130,7 @@ fn extend(previous: u64, term: u64, index: u64, data: &[u8]) -> u64 {
     xxh3_64_with_seed(data, hash([previous, term, index])).max(1)
 }
 
-fn is_request(entry: &Entry) -> bool {
+pub(crate) fn is_request(entry: &Entry) -> bool {
     entry.r#type == EntryType::EntryNormal as i32
         && entry.data.as_ref().is_some_and(|data| !data.is_empty())
 }

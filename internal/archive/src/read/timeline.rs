@@ -39,7 +39,8 @@ pub(crate) fn load_all(repository: &Repository) -> Result<Vec<Arc<Timeline>>> {
     Ok(timelines)
 }
 
-fn load(repository: &Repository, directory: Arc<str>) -> Result<Vec<Arc<Timeline>>> {
+/// Lists the timelines in one directory.
+pub(crate) fn load(repository: &Repository, directory: Arc<str>) -> Result<Vec<Arc<Timeline>>> {
     let files = match repository.list(&directory, "") {
         // An unreadable foreign directory, such as lost+found.
         Err(_) if hex_suffix(&directory).is_none() => return Ok(Vec::new()),

@@ -34,6 +34,10 @@ impl Discovery {
     pub(super) fn new(context: &Context, started: Confirmed) -> Result<Self> {
         let timelines = load_all(&context.repository)?;
         let listed_ms = context.monotonic_ms();
+        context
+            .key_check
+            .lock()
+            .check(&context.repository, &context.timeline, &timelines)?;
         let (manifest, archived) = discover(context, started, &timelines)?;
         let ahead = timelines.iter().filter(|timeline| {
             timeline.cluster_id() == Some(manifest.writer.cluster_id)
@@ -90,6 +94,11 @@ fn discover(
         includes: BTreeMap::new(),
         excludes: BTreeSet::new(),
         checkpoint: None,
+        key_id: context
+            .repository
+            .keys
+            .as_ref()
+            .map(|keys| keys.id().to_owned()),
     };
     let previous = read_local(context, TIMELINE_FILE)?
         .map(|name| String::from_utf8_lossy(&name).trim().to_owned());
@@ -100,7 +109,6 @@ fn discover(
     let observe = |timeline: &Arc<Timeline>| (timeline.name.clone(), timeline.progress());
 
     if let Some(parent) = ancestors.iter().find(|timeline| timeline.tip.index > 0) {
-        warn_if_key_changed(context, parent);
         manifest.lineage = parent.lineage();
         manifest.parent = Some(Parent {
             timeline: parent.name.clone(),
@@ -140,9 +148,6 @@ fn discover(
             history.has_lineage(&origin.lineage) || history.leading().any(is_replaced)
         });
         manifest.supersedes = related.flat_map(History::leading).map(observe).collect();
-        if let Some(parent) = predecessors(timelines, &origin.parent.timeline).next() {
-            warn_if_key_changed(context, parent);
-        }
         manifest.lineage = origin.lineage;
         manifest.parent = Some(origin.parent);
     } else if previous.is_none()
@@ -164,19 +169,6 @@ fn discover(
         .filter(|index| (1..=started.position.index).contains(index))
         .max();
     Ok((manifest, archived))
-}
-
-/// Archiving continues, because the change may be deliberate and a backup is better than none.
-fn warn_if_key_changed(context: &Context, parent: &Timeline) {
-    let Err(error) = parent.check_keys(&context.repository) else {
-        return;
-    };
-    let consequence = if context.repository.keys.is_some() {
-        "was encrypted with another key; add that key to --archive-key-file to keep its recovery points restorable"
-    } else {
-        "was encrypted, but --archive-key-file is not set; new objects are written in plain text"
-    };
-    tracing::warn!(%error, "the previous archive timeline {consequence}");
 }
 
 /// Makes the new timeline the parent of this directory's next one.

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 
 use super::bases::Bases;
 use super::context::{Context, Local, Source};
-use super::health::Health;
+use super::health::{Health, Upload};
 use super::pruner::Pruner;
 use super::recorder::Recorder;
 use super::shipper::Shipper;
@@ -78,6 +78,8 @@ impl Archiver {
             recorder,
             manifest: OnceLock::new(),
             handoff: Mutex::default(),
+            key_check: Mutex::default(),
+            usage: Mutex::default(),
             is_canceled: AtomicBool::new(false),
         };
         Self {
@@ -114,8 +116,13 @@ impl Archiver {
             Task::Verify => self.verifier.lock().step(context),
             Task::Prune => self.pruner.lock().step(context),
         };
-        context
-            .health
+        let health = &context.health;
+        match task {
+            Task::Ship => health.set_pause(Upload::Entries, &result),
+            Task::Base => health.set_pause(Upload::Base, &result),
+            _ => {}
+        }
+        health
             .failures
             .fetch_add(u64::from(result.is_err()), Ordering::Relaxed);
         result

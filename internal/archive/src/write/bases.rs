@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use aws_lc_rs::digest::{Context as Digest, SHA256};
 
 use super::context::{BaseReceipt, Context};
-use super::upload::upload;
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{self, BaseState};
 use crate::format::name::{Kind, Name};
@@ -86,6 +85,8 @@ impl Bases {
 }
 
 fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
+    // An export forces a commit, and finding its size can read the whole database.
+    context.check_space(0)?;
     let source = &context.source;
     let Some((position, time, (database, extra))) = context
         .recorder
@@ -96,6 +97,7 @@ fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
     let (size, mut database) = database
         .and_then(|finish| finish())
         .map_err(|error| ArchiveError::Other(format!("failed to export the database: {error}")))?;
+    context.check_space(size)?;
     context.health.has_base.store(true, Ordering::Relaxed);
     let state = manifest::encode(&BaseState {
         extra,
@@ -103,21 +105,19 @@ fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
     })?;
     let state = context.put(Name::new(Kind::State, sequence, position, time), &state)?;
     let name = Name::new(Kind::Base, sequence, position, time);
-    let database = upload(
-        &context.repository,
-        &context.timeline,
-        name,
-        size,
-        &mut |output| {
-            let (mut digest, mut block) = (Digest::new(&SHA256), Vec::new());
-            while database.by_ref().take(READ_BYTES).read_to_end(&mut block)? > 0 {
-                context.check_canceled().map_err(io::Error::other)?;
-                digest.update(&block);
-                output.write_all(&block)?;
-                block.clear();
-            }
-            output.write_all(digest.finish().as_ref())
-        },
-    )?;
+    let database = context.upload(name, size, &mut |output| {
+        let (mut digest, mut block) = (Digest::new(&SHA256), Vec::new());
+        let mut remaining = size;
+        while database.by_ref().take(READ_BYTES).read_to_end(&mut block)? > 0 {
+            context.check_canceled().map_err(io::Error::other)?;
+            // The member's files grow meanwhile.
+            context.check_space(remaining).map_err(io::Error::other)?;
+            remaining = remaining.saturating_sub(block.len() as u64);
+            digest.update(&block);
+            output.write_all(&block)?;
+            block.clear();
+        }
+        output.write_all(digest.finish().as_ref())
+    })?;
     Ok(Some(BaseReceipt { database, state }))
 }

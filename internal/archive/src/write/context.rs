@@ -10,12 +10,15 @@ use parking_lot::Mutex;
 use varve_vfs::DynFs;
 
 use super::health::Health;
+use super::key_check::KeyCheck;
 use super::recorder::{Confirmed, Recorder};
+use super::space::{SharedDisk, Usage};
 use super::upload::{Receipt, upload};
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{Checkpoint, Manifest, Policy, Writer};
-use crate::format::name::Name;
+use crate::format::name::{Kind, Name};
 use crate::repository::{Object, Repository};
+use crate::store::Content;
 
 /// Returns the size and contents of a database snapshot. Finding the size may take as long as reading it.
 pub type PendingDatabase = Box<dyn FnOnce() -> io::Result<(u64, Box<dyn Read>)>>;
@@ -49,6 +52,13 @@ pub trait Source: fmt::Debug + Send + Sync {
     }
 }
 
+/// Removes credentials from requests before they are archived.
+pub trait Redactor: fmt::Debug + Send + Sync {
+    /// Returns a protobuf message that has the same effect as `request` and no credentials, or `None` if `request` has
+    /// none. The archive appends field 999, which a replay must ignore.
+    fn redact(&self, request: &[u8]) -> io::Result<Option<Vec<u8>>>;
+}
+
 /// The identity and local files of an archiving member.
 #[derive(Debug)]
 pub struct Local {
@@ -57,6 +67,8 @@ pub struct Local {
     pub(super) member_dir: PathBuf,
     pub(super) wal_dir: PathBuf,
     pub(super) nonce: u64,
+    pub(super) redactor: Option<Box<dyn Redactor>>,
+    disk: Option<Box<dyn SharedDisk>>,
 }
 
 impl Local {
@@ -74,7 +86,23 @@ impl Local {
             member_dir,
             wal_dir,
             nonce,
+            redactor: None,
+            disk: None,
         }
+    }
+
+    /// Passes every request through `redactor`.
+    #[must_use]
+    pub fn with_redactor(mut self, redactor: impl Redactor + 'static) -> Self {
+        self.redactor = Some(Box::new(redactor));
+        self
+    }
+
+    /// Pauses archiving while the member needs the space on `disk`.
+    #[must_use]
+    pub fn with_disk(mut self, disk: impl SharedDisk + 'static) -> Self {
+        self.disk = Some(Box::new(disk));
+        self
     }
 }
 
@@ -90,6 +118,8 @@ pub(super) struct Context {
     /// Set once the timeline exists in the archive.
     pub(super) manifest: OnceLock<Mutex<Manifest>>,
     pub(super) handoff: Mutex<Handoff>,
+    pub(super) key_check: Mutex<KeyCheck>,
+    pub(super) usage: Mutex<Usage>,
     pub(super) is_canceled: AtomicBool,
 }
 
@@ -122,13 +152,45 @@ impl Context {
     }
 
     pub(super) fn put(&self, name: Name, bytes: &[u8]) -> Result<Receipt> {
-        upload(
-            &self.repository,
-            &self.timeline,
-            name,
-            bytes.len() as u64,
-            &mut |output| output.write_all(bytes),
-        )
+        self.upload(name, bytes.len() as u64, &mut |output| {
+            output.write_all(bytes)
+        })
+    }
+
+    /// Every object is written through this function.
+    pub(super) fn upload(
+        &self,
+        name: Name,
+        size_hint: u64,
+        content: Content<'_>,
+    ) -> Result<Receipt> {
+        if self.repository.keys.is_none() {
+            self.recheck_keys()?;
+        }
+        // Only a few small heartbeats are kept, and pruning depends on them.
+        if name.kind != Kind::Heartbeat {
+            self.check_space(size_hint)?;
+        }
+        let receipt = upload(&self.repository, &self.timeline, name, size_hint, content)?;
+        self.usage.lock().add(receipt.object.bytes);
+        Ok(receipt)
+    }
+
+    pub(super) fn recheck_keys(&self) -> Result<()> {
+        self.key_check
+            .lock()
+            .recheck(&self.repository, &self.timeline)
+    }
+
+    /// Fails if `bytes` more in the archive would take space that the member needs.
+    pub(super) fn check_space(&self, bytes: u64) -> Result<()> {
+        let Some(space) = self.local.disk.as_ref().and_then(|disk| disk.space()) else {
+            return Ok(());
+        };
+        let time = (self.monotonic_ms(), self.policy.lag_ms);
+        self.usage
+            .lock()
+            .admit(&self.repository, space, bytes, time)
     }
 
     pub(super) fn read_back(&self, receipt: &Receipt) -> Result<()> {

@@ -7,7 +7,15 @@ use parking_lot::Mutex;
 
 use super::recorder::Confirmed;
 use crate::clock::Clock;
+use crate::error::{Pause, Result};
 use crate::format::position::Position;
+
+/// The uploads that can be paused independently: a base may not fit where entries still do.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Upload {
+    Entries,
+    Base,
+}
 
 /// Reports the newest point that was read back from the archive, together with its base and all entries in between.
 #[derive(Debug)]
@@ -20,6 +28,8 @@ pub struct Health {
     pub(super) foreign: AtomicU64,
     /// Whether a base snapshot has been taken. Its upload may still be running.
     pub(super) has_base: AtomicBool,
+    /// Indexed by [`Upload`].
+    pauses: Mutex<[Option<Pause>; 2]>,
 }
 
 impl Health {
@@ -32,7 +42,22 @@ impl Health {
             competing: AtomicU64::default(),
             foreign: AtomicU64::default(),
             has_base: AtomicBool::default(),
+            pauses: Mutex::default(),
         }
+    }
+
+    /// Records the result of an attempt. Another error does not show that a pause has ended.
+    pub(super) fn set_pause(&self, upload: Upload, result: &Result<()>) {
+        let pause = &mut self.pauses.lock()[upload as usize];
+        *pause = result
+            .as_ref()
+            .err()
+            .and_then(|error| error.pause().or(*pause));
+    }
+
+    /// Whether the member withholds entries or a base snapshot for this reason.
+    pub fn is_paused(&self, reason: Pause) -> bool {
+        self.pauses.lock().contains(&Some(reason))
     }
 
     /// The newest verified point, if there is one.

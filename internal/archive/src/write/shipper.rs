@@ -8,13 +8,12 @@ use varve_proto::raftpb::Entry;
 use super::ancestry::Discovery;
 use super::context::Context;
 use super::recorder::{Confirmed, Queued, SEGMENT_BYTES, memory_size};
-use super::upload::upload;
 use super::{ancestry, backfill};
 use crate::clock::Timestamp;
-use crate::error::Result;
+use crate::error::{ArchiveError, Pause, Result};
 use crate::format::manifest::{self, Manifest};
 use crate::format::name::{Kind, Name};
-use crate::format::position::{Position, UNKNOWN};
+use crate::format::position::{Position, UNKNOWN, is_request, replace_request};
 use crate::format::segment::{self, Batch};
 
 #[derive(Debug, Default)]
@@ -32,6 +31,22 @@ pub(super) struct Shipper {
 impl Shipper {
     /// Uploads everything applied so far. Writes nothing until a quorum has confirmed the member once.
     pub(super) fn step(&mut self, context: &Context, is_last: bool) -> Result<()> {
+        let result = self.ship(context, is_last);
+        let pause = result.as_ref().err().and_then(ArchiveError::pause);
+        // The pause is the error to report, and the next step tries these again.
+        let _best_effort = match (pause, context.manifest.get(), self.heartbeat) {
+            (Some(Pause::Encryption), None, _) => withdraw(context),
+            // The pruner, which can free space, waits for its changes to the manifest to be stored.
+            (Some(Pause::DiskSpace), Some(manifest), Some(last)) => {
+                let manifest = manifest.lock().clone();
+                self.put_heartbeat(context, &manifest, last)
+            }
+            _ => Ok(()),
+        };
+        result
+    }
+
+    fn ship(&mut self, context: &Context, is_last: bool) -> Result<()> {
         let Some(started) = context.recorder.first_confirmed() else {
             return Ok(());
         };
@@ -95,6 +110,7 @@ impl Shipper {
                 ..started
             },
         )?;
+        context.recheck_keys()?;
         ancestry::remember(context)?;
         self.archived = archived;
         let parent = manifest.parent.as_ref().map(|parent| &parent.timeline);
@@ -150,7 +166,7 @@ impl Shipper {
                     && pair[0].end.fingerprint == pair[1].previous
             });
             let count = 1 + following.count();
-            self.archived = Some(put_segment(context, &held[..count])?);
+            self.archived = Some(put_segment(context, &mut held[..count])?);
             self.held.drain(..count);
         }
         Ok(())
@@ -168,7 +184,7 @@ impl Shipper {
         let mut open: Option<Queued> = None;
         let mut flush = |full: Option<Queued>| -> Result<()> {
             if let Some(full) = full {
-                self.archived = Some(put_segment(context, &[full])?);
+                self.archived = Some(put_segment(context, &mut [full])?);
             }
             Ok(())
         };
@@ -227,21 +243,58 @@ impl Shipper {
     }
 }
 
-/// Uploads consecutive batches and returns their last index.
-fn put_segment(context: &Context, batches: &[Queued]) -> Result<u64> {
+/// Deletes the heartbeats of a timeline that was not created, so that its key does not hold up other members.
+fn withdraw(context: &Context) -> Result<()> {
+    let heartbeats = context.handoff.lock().heartbeats.clone();
+    if heartbeats.is_empty() {
+        return Ok(());
+    }
+    let repository = &context.repository;
+    for heartbeat in heartbeats {
+        repository.remove(&heartbeat.path())?;
+    }
+    context.handoff.lock().heartbeats.clear();
+    let removed = repository.store.remove_empty_directory(&context.timeline);
+    removed.map_err(ArchiveError::io(
+        "delete",
+        &repository.location(&context.timeline),
+    ))
+}
+
+fn redact(context: &Context, batches: &mut [Queued]) -> Result<()> {
+    let Some(redactor) = &context.local.redactor else {
+        return Ok(());
+    };
+    let entries = batches
+        .iter_mut()
+        .flat_map(|queued| &mut queued.batch.entries);
+    for entry in entries.filter(|entry| is_request(entry)) {
+        let redacted = redactor.redact(entry.data.as_deref().unwrap_or_default());
+        let redacted = redacted.map_err(|error| {
+            ArchiveError::Other(format!(
+                "failed to remove the credentials from entry {}: {error}",
+                entry.index
+            ))
+        })?;
+        if let Some(message) = redacted {
+            replace_request(entry, &message);
+        }
+    }
+    Ok(())
+}
+
+/// Uploads consecutive batches without their credentials, and returns their last index.
+fn put_segment(context: &Context, batches: &mut [Queued]) -> Result<u64> {
+    redact(context, batches)?;
     let (first, last) = (&batches[0], &batches[batches.len() - 1]);
     let name = Name {
         previous: first.previous,
         ..Name::new(Kind::Log, first.batch.first_index(), last.end, last.time)
     };
     let size_hint = batches.iter().map(|queued| queued.bytes as u64).sum();
-    let receipt = upload(
-        &context.repository,
-        &context.timeline,
-        name,
-        size_hint,
-        &mut |output| segment::encode(batches.iter().map(|queued| &queued.batch), output),
-    )?;
+    let receipt = context.upload(name, size_hint, &mut |output| {
+        segment::encode(batches.iter().map(|queued| &queued.batch), output)
+    })?;
     context.handoff.lock().segments.push(receipt);
     Ok(last.end.index)
 }
