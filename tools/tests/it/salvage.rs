@@ -124,12 +124,16 @@ fn a_lost_lease_is_reported_with_its_keys() {
 }
 
 #[test]
-fn lost_auth_records_are_never_silent() {
+fn lost_auth_records_leave_authentication_enabled() {
     for kind in KINDS {
-        for (needle, shift, is_enabled, warning) in [
-            (&b"authEnabled"[..], 0, false, "DISABLED"),
-            (b"authEnabled", 11, false, "DISABLED"),
-            (b"root-password-hash", -3, true, "--disable-auth"),
+        for (needle, shift, warning) in [
+            (&b"authEnabled"[..], 0, "its setting may be lost"),
+            (b"authEnabled", 11, "its setting may be lost"),
+            (
+                b"root-password-hash",
+                -3,
+                "the root user or its root role is lost",
+            ),
         ] {
             let (scratch, mut member) = member(kind);
             let dir = scratch.path();
@@ -138,16 +142,38 @@ fn lost_auth_records_are_never_silent() {
             member.close();
             flip(&dir.join("data"), needle, shift);
             let (code, report) = salvage(dir, "data", &[]);
-            assert!(
-                code >= 2 && report["auth_enabled"] == is_enabled,
-                "{report}"
-            );
+            assert!(code >= 2 && report["auth_enabled"] == true, "{report}");
             assert!(mentions(&report["warnings"], warning), "{report}");
+            assert_eq!(auth_flag(dir), Some(1));
             std::fs::remove_file(dir.join("out.db")).unwrap();
             salvage(dir, "data", &["--disable-auth"]);
-            let auth = &snapshot_content(&dir.join("out.db"))[schema::AUTH.as_bytes()];
-            assert_eq!(auth[&b"authEnabled"[..]], [0][..]);
+            assert_eq!(auth_flag(dir), Some(0));
         }
+    }
+}
+
+/// The stored setting in the salvaged snapshot.
+fn auth_flag(dir: &Path) -> Option<u8> {
+    let auth = &snapshot_content(&dir.join("out.db"))[schema::AUTH.as_bytes()];
+    auth.get(&b"authEnabled"[..]).map(|flag| flag[0])
+}
+
+#[test]
+fn authentication_stays_off_only_if_a_record_shows_that_no_user_ever_existed() {
+    for (revision, expected) in [(None, Some(1)), (Some(1_u64), None), (Some(2), Some(1))] {
+        let (scratch, mut member) = member(Kind::Btree);
+        let dir = scratch.path();
+        if let Some(revision) = revision {
+            let value = revision.to_be_bytes().to_vec();
+            member.apply(|txn| txn.put_raw(schema::AUTH, "authRevision".into(), value.into()));
+        }
+        member.put("key", "value");
+        member.close();
+        edit(&dir.join("data/member/snap/db"), |bytes| {
+            bytes[..8192].fill(0)
+        });
+        let (_, report) = salvage(dir, "data", &[]);
+        assert_eq!(auth_flag(dir), expected, "{report}");
     }
 }
 

@@ -65,12 +65,17 @@ pub(super) fn run(
             output.put(*bucket, key.clone(), value)?;
         }
     }
-    if args.disable_auth {
-        output.put(schema::AUTH, Bytes::from_static(assess::AUTH_ENABLED), &[0])?;
+    let assessment = Assessment::new(&input, recovered, &leases, args.disable_auth);
+    if args.disable_auth || assessment.auth_enabled {
+        let flag = [assessment.auth_enabled.into()];
+        output.put(
+            schema::AUTH,
+            Bytes::from_static(assess::AUTH_ENABLED),
+            &flag,
+        )?;
     }
     let snapshot = output.finish()?;
 
-    let assessment = Assessment::new(&input, recovered, &leases, args.disable_auth);
     match format {
         Format::Json => report::json(&assessment, &args.output, console)?,
         _ => report::text(&assessment, console)?,

@@ -34,6 +34,8 @@ const IGNORED: [&str; 9] = [
 pub(crate) struct Unapplied {
     /// Entries with a v3 request. They may be uncommitted, because the commit index is not synced.
     pub(crate) requests: BTreeSet<u64>,
+    /// Whether one of them, or an entry that was overwritten, enables authentication.
+    pub(crate) enables_auth: bool,
     /// The highest index up to which a snapshot or a purge has replaced the entries.
     pub(crate) compacted: u64,
     /// The highest index that the WAL mentions.
@@ -77,7 +79,10 @@ impl Unapplied {
             .entry
             .iter()
             .filter(|entry| entry.index > applied && is_write(entry));
-        self.requests.extend(write.map(|entry| entry.index));
+        for entry in write {
+            self.requests.insert(entry.index);
+            self.enables_auth |= Request::of(entry).type_name() == "auth_enable";
+        }
     }
 
     pub(crate) fn read(dir: &Path, applied: u64) -> Result<Self> {

@@ -23,7 +23,8 @@ pub struct Salvage {
     /// WAL directory to check for unapplied writes [default: member/wal in the data directory]
     #[arg(long, value_name = "DIR")]
     pub(super) wal_dir: Option<PathBuf>,
-    /// Disable authentication in the snapshot, for example if the root user was lost
+    /// Disable authentication in the snapshot, if the root user was lost or the cluster did not use it.
+    /// Otherwise, it is enabled whenever the corruption may have affected its setting
     #[arg(long)]
     pub(super) disable_auth: bool,
 }

@@ -38,6 +38,8 @@ pub(super) struct Assessment<'a> {
     /// Keys whose lease is lost.
     pub(super) unleased_keys: Vec<&'a [u8]>,
     pub(super) auth_enabled: bool,
+    /// Whether the WAL enables authentication after the database's last entry.
+    wal_enables_auth: bool,
     /// Why completeness cannot be verified.
     pub(super) doubts: Vec<String>,
     /// What the operator has to do about the restored cluster.
@@ -60,6 +62,7 @@ impl<'a> Assessment<'a> {
             uncertain_deletions: Vec::new(),
             unleased_keys: Vec::new(),
             auth_enabled: was_enabled.is_some_and(|value| value[..] == [1]) && !disable_auth,
+            wal_enables_auth: false,
             doubts: Vec::new(),
             warnings: Vec::new(),
             recovered,
@@ -77,7 +80,7 @@ impl<'a> Assessment<'a> {
         }
         this.check_keys(leases);
         this.check_leases(leases);
-        this.check_auth(disable_auth);
+        this.check_auth(input, disable_auth);
         if this.count(schema::ALARM) > 0 {
             let warning = "the snapshot has active alarms; check them with `varvectl alarm list`";
             this.warnings.push(warning.to_owned());
@@ -146,6 +149,7 @@ impl<'a> Assessment<'a> {
                 return self.doubts.push(doubt);
             }
         };
+        self.wal_enables_auth = wal.enables_auth;
         // The consistent index itself may be lost or stale.
         let verb = if self.has_loss(|kind| *kind == LossKind::Bucket(schema::META)) {
             "may not have"
@@ -224,19 +228,36 @@ impl<'a> Assessment<'a> {
         }
     }
 
-    fn check_auth(&mut self, disable_auth: bool) {
+    /// Whether authentication may have been enabled, although no recovered record says so.
+    fn may_have_had_auth(&self, input: &Input, is_affected: bool) -> bool {
+        if self.wal_enables_auth {
+            return true;
+        }
+        let revision = self.recovered.record(schema::AUTH, b"authRevision");
+        if self.count(schema::AUTH_USERS) > 0 {
+            // Without a checksum, a flipped bit can clear the one-byte flag, or empty its bucket.
+            let has_flag = self.recovered.record(schema::AUTH, AUTH_ENABLED).is_some();
+            let may_be_flipped = !self.is_verified() && (has_flag || revision.is_none());
+            return is_affected || self.has_global_loss() || may_be_flipped;
+        }
+        // Enabling it requires a root user, and adding any user raises the auth revision above 1.
+        let revision = revision.and_then(|bytes| bytes[..].try_into().ok());
+        let has_never_had_users = revision.is_some_and(|bytes| u64::from_be_bytes(bytes) <= 1);
+        is_affected && !has_never_had_users && input.db.embedded_log().is_none()
+    }
+
+    fn check_auth(&mut self, input: &Input, disable_auth: bool) {
         let is_affected =
             self.has_loss(|kind| matches!(kind, LossKind::Bucket(b) if AUTH_BUCKETS.contains(b)));
         let has_users = self.count(schema::AUTH_USERS) > 0;
-        // Without a checksum, a flipped bit in the one-byte flag looks like `auth disable`.
-        let may_be_wrong = is_affected || self.has_global_loss() || !self.is_verified();
         if disable_auth {
             self.warnings
                 .push("authentication is disabled in the snapshot (--disable-auth)".to_owned());
-        } else if !self.auth_enabled && (is_affected || (has_users && may_be_wrong)) {
+        } else if !self.auth_enabled && self.may_have_had_auth(input, is_affected) {
+            self.auth_enabled = true;
             self.warnings.push(
-                "authentication is DISABLED in the snapshot, but may have been enabled in the cluster; \
-                 if so, run `varvectl auth enable` before clients can reach the restored cluster"
+                "authentication is enabled in the snapshot, because its setting may be lost or outdated; \
+                 if the cluster did not use it, salvage again with --disable-auth"
                     .to_owned(),
             );
         }
