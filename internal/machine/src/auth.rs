@@ -15,6 +15,7 @@
 //! Which identity a request has: `member::identity`.
 
 mod change;
+pub mod credentials;
 mod jwt;
 mod key_set;
 mod names;

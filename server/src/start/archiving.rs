@@ -1,13 +1,20 @@
 //! Starts the archiver of a member that runs with `--archive`.
+use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use varve_archive::{ArchiveError, ArchiveThreads, Archiver, Local, Policy, Repository, Writer};
+use varve_archive::{
+    ArchiveError, ArchiveThreads, Archiver, Local, Policy, Redactor, Repository, Writer,
+};
 use varve_state::StartError;
+use varve_state::auth::credentials;
 
+use self::disk::MemberDisks;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::member::core::Core;
+
+mod disk;
 
 const FIRST_BASE_TIMEOUT: Duration = Duration::from_secs(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
@@ -56,12 +63,33 @@ pub(crate) fn archiver(
         &config.name,
         &config.initial_cluster_token,
     );
-    let local = Local::new(writer, fs.clone(), dir.member(), dir.wal, nonces[0]);
+    let mut local = Local::new(writer, fs.clone(), dir.member(), dir.wal, nonces[0]).with_redactor(
+        Credentials {
+            bcrypt_cost: config.auth.bcrypt_cost,
+        },
+    );
+    let url = config.archive.as_ref().map(|archive| &archive.url);
+    if let Some(path) = url.and_then(|url| url.strip_prefix("file://")) {
+        local = local.with_disk(MemberDisks::new(core, path.as_ref()));
+    }
     let source = tap.source(core, nonces[1]);
     let archiver = Archiver::new(repository, policy, local, tap.recorder, source);
     core.metrics()
         .observe_archive(Arc::clone(archiver.health()));
     archiver
+}
+
+/// Keeps passwords and tokens out of the archive.
+#[derive(Debug)]
+struct Credentials {
+    bcrypt_cost: u32,
+}
+
+impl Redactor for Credentials {
+    fn redact(&self, request: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        credentials::remove(request, self.bcrypt_cost)
+            .map_err(|error| io::Error::other(error.to_string()))
+    }
 }
 
 /// A random number that differs even between machines that boot from one image with the same clock.

@@ -19,8 +19,9 @@ use crate::cluster::group::wait_for;
 use crate::harness::{Member, Server, require_varve, scratch};
 
 mod bucket;
+pub(crate) mod guards;
 mod object_store;
-mod recovery;
+pub(crate) mod recovery;
 mod yielding;
 
 use bucket::{Bucket, Mood};
@@ -246,7 +247,7 @@ fn every_moment_of_a_member_that_is_killed_and_restarted_comes_back() {
 }
 
 /// A member whose place is `archive`, with more variables in its environment.
-fn archived(dir: &Path, archive: &str, environment: &[String]) -> Member {
+pub(crate) fn archived(dir: &Path, archive: &str, environment: &[String]) -> Member {
     let mut member = Member::new(dir);
     let varve = member.program.path.to_str().unwrap().to_owned();
     member.program.flags.insert(0, varve);

@@ -204,6 +204,33 @@ fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
     found
 }
 
+fn paused_archive(member: &Examined<'_>) -> Option<Finding> {
+    let metrics = member.metrics?;
+    let is_paused = |reason| metrics.sum_of("varve_archive_paused", reason) > Some(0.0);
+    let (cause, step) = if is_paused("encryption") {
+        (
+            "lacks the archive's key",
+            "The archive is encrypted. Restart the member with that key in --archive-key-file. To stop encrypting, archive to a new URL.",
+        )
+    } else if is_paused("disk_space") {
+        (
+            "needs the space",
+            "The archive is on the member's own file system. Move it to another disk, or free space.",
+        )
+    } else {
+        return None;
+    };
+    let name = member.name();
+    let what = format!("Member {name}: archiving is paused, because the member {cause}");
+    Some(
+        Finding::bad(
+            what,
+            "Its latest writes may not be recoverable from the archive.",
+        )
+        .step(step),
+    )
+}
+
 /// Only a Varve has one, with `--archive`.
 pub(super) fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
     let behind = members.iter().filter_map(|member| {
@@ -225,6 +252,10 @@ pub(super) fn archives(members: &[Examined<'_>]) -> Vec<Finding> {
             );
             let why = "This cluster was restored from a snapshot with a new token, or shares the URL. varveutl archive verify, a restore and varve recover fail without --timeline.";
             found.push(Finding::note(what, why).step("Give the cluster its own --archive URL."));
+        }
+        if let Some(paused) = paused_archive(member) {
+            found.push(paused);
+            continue;
         }
         let revision = member
             .metrics

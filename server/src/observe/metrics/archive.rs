@@ -2,8 +2,8 @@
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use prometheus::{IntCounter, IntGauge};
-use varve_archive::Health;
+use prometheus::{IntCounter, IntGauge, IntGaugeVec};
+use varve_archive::{Health, Pause};
 use varve_telemetry::Registrar;
 
 #[derive(Debug)]
@@ -12,6 +12,7 @@ pub(super) struct Archive {
     revision: IntGauge,
     competing: IntGauge,
     foreign: IntGauge,
+    paused: IntGaugeVec,
     failures: IntCounter,
     /// Set when the archiver starts. The lock also keeps concurrent scrapes from counting a failure twice.
     pub(super) health: Mutex<Option<Arc<Health>>>,
@@ -27,6 +28,7 @@ impl Archive {
             revision: r.gauge("varve_archive_restorable_revision", "Revision of the newest verified recovery point, or 0 if there is none."),
             competing: r.gauge("varve_archive_competing_histories", "Other current histories in the archive that this member has written, or that a restore split from its own."),
             foreign: r.gauge("varve_archive_foreign_histories", "Current histories in the archive that have another cluster ID."),
+            paused: r.gauges("varve_archive_paused", "Whether the member withholds uploads, because it lacks the archive's key (encryption) or needs the space (disk_space).", &["reason"]),
             failures: r.counter("varve_archive_failures_total", "Failed archive uploads, verifications and deletions."),
             health: Mutex::default(),
         }
@@ -42,6 +44,13 @@ impl Archive {
                 .set(super::saturating(health.foreign_histories()));
             self.revision
                 .set(health.restorable().map_or(0, |position| position.revision));
+            for (label, reason) in [
+                ("encryption", Pause::Encryption),
+                ("disk_space", Pause::DiskSpace),
+            ] {
+                let paused = self.paused.with_label_values(&[label]);
+                paused.set(health.is_paused(reason).into());
+            }
             self.failures
                 .inc_by(health.failures() - self.failures.get());
         }

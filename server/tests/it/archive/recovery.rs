@@ -7,7 +7,7 @@ use super::*;
 use crate::cluster::group::{Group, etcd_37, varve};
 
 /// Runs varveutl. Returns its standard output, or its standard error if it fails.
-pub(super) fn utl(environment: &[String], args: &[&str]) -> Result<String, String> {
+pub(crate) fn utl(environment: &[String], args: &[&str]) -> Result<String, String> {
     let mut command = Command::new("/usr/bin/env");
     let output = command
         .args(environment)
@@ -28,7 +28,7 @@ pub(super) fn json(environment: &[String], args: &[&str]) -> Value {
 }
 
 /// Puts a key and waits until the member reports it as restorable.
-pub(super) fn put_verified(server: &Server, key: &str) -> i64 {
+pub(crate) fn put_verified(server: &Server, key: &str) -> i64 {
     let revision = block_on(async { Client::connect(server).await.put(key, "classified").await });
     wait_for("a verified point", || {
         (metric(server, "varve_archive_restorable_revision") == revision.cast_unsigned())
@@ -44,7 +44,7 @@ fn wait_verified(group: &Group, seat: usize, revision: u64) {
     });
 }
 
-fn url_of(dir: &tempfile::TempDir) -> String {
+pub(super) fn url_of(dir: &tempfile::TempDir) -> String {
     format!("file://{}", dir.path().display())
 }
 
@@ -286,30 +286,6 @@ fn an_encrypted_archive_is_listed_verified_and_restored() {
         block_on(async { Client::connect(&server).await.all(0).await }).count,
         2
     );
-}
-
-#[test]
-fn a_restart_with_another_key_or_none_logs_a_warning() {
-    require_varve();
-    let (dir, archive) = (scratch(), scratch());
-    let member = archived(dir.path(), &url_of(&archive), &[]);
-    let run = |key: Option<&str>, expected: &str| {
-        let mut member = member.clone();
-        if let Some(key) = key {
-            let path = dir.path().join(key).display().to_string();
-            utl(&[], &["archive", "keygen", &path]).unwrap();
-            member.flags.push(format!("--archive-key-file={path}"));
-        }
-        let server = member.start();
-        put_verified(&server, "k");
-        wait_for(expected, || {
-            server.output().contains(expected).then_some(())
-        });
-        server.stop();
-    };
-    run(Some("first"), "archiving started");
-    run(Some("second"), "was encrypted with another key");
-    run(None, "new objects are written in plain text");
 }
 
 #[test]

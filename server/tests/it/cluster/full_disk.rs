@@ -3,7 +3,11 @@ use std::fs::{self, File};
 
 use super::group::{Group, varve, wait_for};
 use super::processes::SmallDisk;
-use crate::harness::scratch;
+use crate::archive::archived;
+use crate::archive::guards::expect_pause;
+use crate::archive::recovery::{put_verified, utl};
+use crate::client::{Client, block_on};
+use crate::harness::{require_varve, scratch};
 
 fn wait_for_deferral(group: &Group, value: u8) {
     let line = format!("varve_backend_commits_deferred {value}");
@@ -110,4 +114,27 @@ fn a_btree_member_serves_from_its_wal() {
 #[ignore = "needs root, to mount a tmpfs"]
 fn an_lsm_member_serves_from_its_wal() {
     serves_from_the_wal("lsm");
+}
+
+#[test]
+#[ignore = "needs root, to mount a tmpfs"]
+fn an_archive_on_the_members_disk_pauses_before_that_is_full() {
+    require_varve();
+    let (dir, disk) = (scratch(), SmallDisk::mount(320).unwrap());
+    let place = disk.0.path().join("archive");
+    std::fs::create_dir(&place).unwrap();
+    let url = format!("file://{}", place.display());
+    let mut member = archived(dir.path(), &url, &[]);
+    member
+        .flags
+        .push(format!("--wal-dir={}", disk.0.path().join("wal").display()));
+    let server = member.start();
+    put_verified(&server, "before");
+    disk.fill(100 << 20);
+    block_on(async { Client::connect(&server).await.put("during", "v").await });
+    expect_pause(&server, "disk_space", "needs the space");
+    disk.free();
+    put_verified(&server, "after");
+    server.stop();
+    utl(&[], &["archive", "verify", "--full", "--from", &url]).unwrap();
 }

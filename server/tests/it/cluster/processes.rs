@@ -181,7 +181,7 @@ impl SmallDisk {
         }
     }
 
-    fn free(&self) {
+    pub(super) fn free(&self) {
         std::fs::remove_file(self.0.path().join("ballast")).unwrap();
     }
 }
