@@ -3,7 +3,7 @@
 //! Read-only: nothing is locked, written or renamed, so a live member's directory may be looked at. The
 //! default listing and `--raw` print what `etcd-dump-logs` of 3.6 prints; `--json`, `--stat`, `--verify` and
 //! the filters are ours. Where the log is damaged, everything before the damage is shown, then where and
-//! why it stops. `--skip-corrupt` continues instead, and reports each gap.
+//! why it stops. No output has passwords or tokens. `--skip-corrupt` continues instead, and reports each gap.
 //!
 //! The log is read by `wal_reader`, and replayed by `varve-state` for `--outcomes` and `--deleted`. This module
 //! selects, decodes and prints.
@@ -33,7 +33,7 @@ pub use args::Cli;
 pub use replay::ReplayFlags;
 
 use crate::console::Console;
-use crate::wal_reader::{Place, log, place, request, schema, steady, tolerant, tree};
+use crate::wal_reader::{Place, log, mask, place, request, schema, steady, tolerant, tree};
 use args::Mode;
 use place::file_name;
 

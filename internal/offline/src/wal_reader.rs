@@ -1,5 +1,6 @@
 //! Reads a WAL that a member may be writing, and decodes its requests, for every tool that needs one.
 pub(crate) mod log;
+pub(crate) mod mask;
 pub(crate) mod place;
 pub(crate) mod request;
 pub(crate) mod schema;

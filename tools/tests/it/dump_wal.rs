@@ -9,6 +9,7 @@ use varve_vfs::{OpenOptions, RealFs};
 use varve_wal::{Appender, Wal, WalOptions};
 
 use crate::archive::members;
+use crate::member_fixture::{append, create_wal};
 
 fn dump(args: &[&str], dir: &Path) -> Output {
     Command::new(env!("CARGO_BIN_EXE_etcd-dump-wal"))
@@ -374,4 +375,75 @@ fn the_rows_of_a_crashed_embedded_database_include_its_log() {
     file[40] ^= 1;
     std::fs::write(source.join("db"), file).unwrap();
     assert!(dump(&["hash-kv", source_path]).err.contains("a meta page"));
+}
+
+#[test]
+fn no_output_has_a_password_or_a_token() {
+    let field = |number, content: &[u8]| {
+        let mut encoded = bytes::BytesMut::new();
+        varve_proto::wire::put_len_delimited(&mut encoded, number, content);
+        encoded.to_vec()
+    };
+    let (header, secret) = (field(100, &[8, 1]), b"s3cret");
+    let request = |kind, number, extra: &[u8]| {
+        let content = [&field(1, b"alice")[..], &field(number, secret), extra].concat();
+        [&header[..], &field(kind, &content)].concat()
+    };
+    let v2_user = [
+        field(2, b"PUT"),
+        field(3, b"/2/users/alice"),
+        field(4, secret),
+        field(6, secret),
+    ]
+    .concat();
+    let login = request(1012, 3, b"");
+    let entries = [
+        request(1012, 2, b""),
+        request(1100, 2, b""),
+        request(1100, 4, b""),
+        request(1103, 2, b""),
+        request(1103, 3, b""),
+        // An unknown request, a mistyped field, a truncated field, and garbage before and after a request.
+        request(1099, 2, b""),
+        request(1100, 2, &[24, 1]),
+        request(1100, 2, &[34, 9]),
+        [&[0xff], &login[..]].concat(),
+        [&login[..], &[0xff]].concat(),
+        field(2, &v2_user),
+        [&v2_user[..], &[0xff]].concat(),
+        v2_user,
+        login,
+    ];
+    let scratch = tempfile::tempdir().unwrap();
+    let mut log = create_wal(scratch.path());
+    for (index, data) in (1..).zip(entries) {
+        let entry = Entry {
+            r#type: 0,
+            term: 1,
+            index,
+            data: Some(data.into()),
+        };
+        append(&mut log, entry);
+    }
+    drop(log);
+    for args in [
+        &[][..],
+        &["--json"],
+        &["--raw"],
+        &["--raw", "--json"],
+        &["--raw", "--skip-corrupt"],
+        &["--stream-decoder", "sed -u s/^/OK|/"],
+    ] {
+        let output = dump(args, scratch.path());
+        let text = stdout(&output) + &stderr(&output);
+        assert!(output.status.success(), "{args:?}: {text}");
+        assert!(
+            text.contains("alice") || text.contains("616c696365"),
+            "{args:?}: {text}"
+        );
+        assert!(
+            !text.contains("s3cret") && !text.contains("733363726574"),
+            "{args:?}: {text}"
+        );
+    }
 }

@@ -2,10 +2,11 @@
 use anyhow::Result;
 use serde_json::{Value as Json, json};
 use varve_raftnode::membership::Cluster;
-use varve_v2store::{Entry, Store as V2Store, Text};
+use varve_v2store::{Entry, Store as V2Store};
 
 use crate::console::Console;
 use crate::go_text::octal_quoted;
+use crate::wal_reader::tree::{REMOVED, V2_USERS};
 
 /// The store, and who it says belongs to the cluster.
 #[derive(Debug)]
@@ -79,7 +80,7 @@ impl Store {
                 json!({
                     "path": entry.path().to_string_lossy(),
                     "dir": entry.is_dir(),
-                    "value": entry.value().map_or_default(Text::to_string_lossy),
+                    "value": shown_value(entry).map_or_default(String::from_utf8_lossy),
                     "modified_index": entry.modified_index(),
                     "expires": entry.expires().map(|time| time.to_string()),
                 })
@@ -106,13 +107,20 @@ impl Store {
     }
 }
 
+/// The value of a key, unless it contains a user's password hash.
+fn shown_value(entry: Entry<'_>) -> Option<&[u8]> {
+    let value = entry.value()?.as_bytes();
+    let is_user = entry.path().as_bytes().starts_with(V2_USERS);
+    Some(if is_user { REMOVED } else { value })
+}
+
 fn print_entry(entry: Entry<'_>, console: &mut Console<'_>) -> Result<()> {
     let path = entry.path().to_string_lossy();
     let expires = entry.expires();
     let expires = expires.map_or_else(String::new, |time| format!(" (expires {time})"));
-    match entry.value() {
+    match shown_value(entry) {
         Some(value) => {
-            let value = octal_quoted(value.as_bytes());
+            let value = octal_quoted(value);
             writeln!(console.out, "  {path} = {value}{expires}")?;
         }
         None => writeln!(console.out, "  {}/{expires}", path.trim_end_matches('/'))?,

@@ -25,6 +25,7 @@ Examples:
   etcd-dump-wal --skip-corrupt /var/lib/etcd            # continue past corrupt records
 
 Files are not modified or locked, so the member may be running.
+Passwords, password hashes and tokens are masked in every output.
 Exit codes: 0 success, 1 corrupt or unreadable data, 2 usage error.";
 
 /// Inspect the write-ahead log (WAL) of an etcd or Varve member.
@@ -76,7 +77,7 @@ pub struct Cli {
     pub(super) objects: ObjectFlags,
 
     /// Show what each entry did: applied (with its revision, branch and changed keys), rejected,
-    /// uncommitted, overwritten or unknown. Hides passwords and tokens
+    /// uncommitted, overwritten or unknown
     #[arg(long, group = "replay", conflicts_with_all = ["raw", "stat", "verify"])]
     pub(super) outcomes: bool,
 

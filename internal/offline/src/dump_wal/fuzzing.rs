@@ -3,13 +3,13 @@ use std::path::Path;
 
 use prost::Message as _;
 use varve_proto::raftpb::Entry;
+use varve_state::auth::credentials;
 use varve_state::directory::replay::Logged;
 use varve_wal::outline::Outline;
 use varve_wal::{Record, RecordKind};
 
 use super::filter::{ENTRY_TYPES, Filter};
 use super::request::Request;
-use super::tree::Secrets;
 use super::{json, list, raw};
 
 const KINDS: [RecordKind; 5] = [
@@ -48,6 +48,11 @@ pub fn entry(kind: i32, data: &[u8]) {
         index: 1,
         data: Some(data.to_vec().into()),
     };
+    assert_eq!(super::mask::mask(&entry).len(), data.len());
+    // What the archive would store of it.
+    if let Ok(Some(redacted)) = credentials::remove(data, 4) {
+        assert_eq!(credentials::remove(&redacted, 4), Ok(None));
+    }
     let request = Request::of(&entry);
     let placed = Logged {
         segment: Path::new("log/segment").into(),
@@ -55,13 +60,13 @@ pub fn entry(kind: i32, data: &[u8]) {
         entry: entry.clone(),
         is_overwritten: false,
     };
-    let shown = json::entry(&placed, &request, Secrets::All).to_string();
+    let shown = json::entry(&placed, &request).to_string();
     assert!(
         serde_json::from_str::<serde_json::Value>(&shown).is_ok(),
         "a line that is no JSON: {shown}"
     );
     for members in [false, true] {
-        let line = list::describe(&request, members, Secrets::All);
+        let line = list::describe(&request, members);
         assert!(!line.contains('\n'), "more than one line: {line:?}");
     }
     let name = [request.type_name().to_owned()];

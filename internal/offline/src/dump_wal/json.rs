@@ -10,11 +10,12 @@ use varve_state::directory::replay::Logged;
 
 use super::args::Cli;
 use super::listing::Listing;
+use super::mask::mask;
 use super::request::{Request, change_name, context};
 use super::schema::Presence;
 use super::start::Start;
 use super::text::enum_name;
-use super::tree::{Secrets, Tree, Value};
+use super::tree::{Tree, Value};
 use super::{Place, file_name};
 use crate::console::Console;
 use crate::id::{Id, conf_state_json};
@@ -30,8 +31,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
         head(&listing.start, &outline.metadata, &outline.state)
     )?;
     listing.each(console, |console, logged, request, effect| {
-        let secrets = effect.map_or(Secrets::Passwords, |_| Secrets::All);
-        let mut object = entry(logged, request, secrets);
+        let mut object = entry(logged, request);
         if let Some(effect) = effect {
             object["outcome"] = effect.json(bytes_value);
         }
@@ -79,7 +79,7 @@ pub(super) fn head(start: &Start, metadata: &Metadata, state: &HardState) -> Jso
 }
 
 /// One entry.
-pub(super) fn entry(placed: &Logged, request: &Request<'_>, secrets: Secrets) -> Json {
+pub(super) fn entry(placed: &Logged, request: &Request<'_>) -> Json {
     let entry = &placed.entry;
     let mut object = json!({
         "kind": "entry",
@@ -93,7 +93,7 @@ pub(super) fn entry(placed: &Logged, request: &Request<'_>, secrets: Secrets) ->
     let (name, value) = match request {
         Request::Empty => return object,
         Request::Internal(tree) | Request::V2(tree) => {
-            ("request", message(&tree.without_secrets(secrets)))
+            ("request", message(&tree.without_secrets()))
         }
         Request::ConfChange(change) => ("change", conf_change(change)),
         Request::ConfChangeV2(change) => {
@@ -106,10 +106,7 @@ pub(super) fn entry(placed: &Logged, request: &Request<'_>, secrets: Secrets) ->
                 json!({"transition": change.transition, "changes": changes}),
             )
         }
-        Request::Unknown => (
-            "data",
-            bytes_value(entry.data.as_deref().unwrap_or_default()),
-        ),
+        Request::Unknown => ("data", bytes_value(&mask(entry))),
     };
     object[name] = value;
     object

@@ -8,10 +8,11 @@ use super::Place;
 use super::args::Cli;
 use super::decoder::StreamDecoder;
 use super::listing::Listing;
+use super::mask::mask;
 use super::request::{Request, change_name, context};
 use super::start::Start;
 use super::text::compact;
-use super::tree::{Secrets, Tree, Value};
+use super::tree::{Tree, Value};
 use crate::console::Console;
 use crate::go_text::{excerpt, go_quoted, go_time, printable};
 use crate::objects;
@@ -35,11 +36,7 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     } else {
         ""
     };
-    let (outcome, secrets) = if cli.outcomes {
-        ("\toutcome", Secrets::All)
-    } else {
-        ("", Secrets::ChangedPasswords)
-    };
+    let outcome = if cli.outcomes { "\toutcome" } else { "" };
     let heading = format!(
         "{:>4}\t{:>10}\ttype\tdata{columns}{outcome}",
         "term", "index"
@@ -48,10 +45,10 @@ pub(super) fn run(cli: &Cli, place: &Place, console: &mut Console<'_>) -> Result
     let mut count = 0;
     listing.each(console, |console, logged, request, effect| {
         count += 1;
-        let (entry, line) = (&logged.entry, describe(request, cli.members, secrets));
+        let (entry, line) = (&logged.entry, describe(request, cli.members));
         write!(console.out, "{:4}\t{:10}\t{line}", entry.term, entry.index)?;
         if let Some(decoder) = &mut decoder {
-            let answer = decoder.decode(entry.data.as_deref().unwrap_or_default())?;
+            let answer = decoder.decode(&mask(entry))?;
             write!(console.out, "\t{}\t{}", answer.status, answer.text)?;
         }
         if let Some(effect) = effect {
@@ -124,11 +121,11 @@ fn print_head(start: &Start, log: &Outline, console: &mut Console<'_>) -> Result
 }
 
 /// The type column and everything right of it.
-pub(super) fn describe(request: &Request<'_>, members: bool, secrets: Secrets) -> String {
+pub(super) fn describe(request: &Request<'_>, members: bool) -> String {
     match request {
         Request::Empty => "norm\t".to_owned(),
-        Request::Internal(tree) => format!("norm\t{}", compact(&tree.without_secrets(secrets))),
-        Request::V2(tree) => format!("norm\t{}", describe_v2(&tree.without_secrets(secrets))),
+        Request::Internal(tree) => format!("norm\t{}", compact(&tree.without_secrets())),
+        Request::V2(tree) => format!("norm\t{}", describe_v2(&tree.without_secrets())),
         Request::Unknown => "norm\t???".to_owned(),
         Request::ConfChange(change) => {
             let line = format!(

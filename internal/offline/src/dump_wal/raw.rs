@@ -1,4 +1,6 @@
 //! Every record of a log, in order, also those that later ones override.
+use std::borrow::Cow;
+
 use anyhow::Result;
 use prost::Message as _;
 use serde_json::{Value as Json, json};
@@ -7,6 +9,7 @@ use varve_proto::walpb::Snapshot;
 use varve_wal::{Record, RecordKind};
 
 use super::args::Cli;
+use super::mask::mask;
 use super::schema::requests::METADATA;
 use super::steady::{Steady, Stop};
 use super::text::compact;
@@ -70,7 +73,7 @@ fn print(cli: &Cli, record: &Record, content: &Content, console: &mut Console<'_
     Ok(())
 }
 
-/// A record's data, decoded.
+/// A record's data, decoded and without credentials.
 pub(super) enum Content {
     Metadata,
     Crc,
@@ -85,7 +88,13 @@ impl Content {
         Ok(match record.kind {
             RecordKind::Metadata => Self::Metadata,
             RecordKind::Crc => Self::Crc,
-            RecordKind::Entry => Self::Entry(Entry::decode(data)?),
+            RecordKind::Entry => {
+                let mut entry = Entry::decode(data)?;
+                if let Cow::Owned(masked) = mask(&entry) {
+                    entry.data = Some(masked.into());
+                }
+                Self::Entry(entry)
+            }
             RecordKind::State => Self::State(HardState::decode(data)?),
             RecordKind::Snapshot => Self::Snapshot(Snapshot::decode(data)?),
         })
@@ -106,7 +115,7 @@ impl Content {
         match self {
             Self::Metadata => match Tree::decode(&METADATA, &record.data) {
                 Ok(tree) => format!("Metadata: {}", compact(&tree)),
-                Err(_) => format!("Metadata: {}", octal_quoted(&record.data)),
+                Err(_) => format!("Metadata: {}", octal_quoted(&masked(record))),
             },
             Self::Crc => format!("CRC: {}", record.crc),
             Self::Entry(entry) => {
@@ -137,7 +146,7 @@ impl Content {
                 "metadata",
                 match Tree::decode(&METADATA, &record.data) {
                     Ok(tree) => super::json::message(&tree),
-                    Err(_) => bytes_value(&record.data),
+                    Err(_) => bytes_value(&masked(record)),
                 },
             ),
             Self::Crc => ("crc", Json::Null),
@@ -176,6 +185,15 @@ impl Content {
             "value": value,
         })
     }
+}
+
+/// No checksum covers a record's type, so invalid metadata may be an entry.
+fn masked(record: &Record) -> Vec<u8> {
+    let entry = Entry {
+        data: Some(record.data.clone()),
+        ..Entry::default()
+    };
+    mask(&entry).into_owned()
 }
 
 /// Numbers by name, zeros left out.

@@ -9,7 +9,9 @@ use super::schema::{Field, Kind, Message, Presence};
 /// A message nested deeper is shown as bytes, so that no entry can exhaust the stack. etcd takes 128
 /// transactions in each other by default, which are two messages each.
 const MAX_DEPTH: usize = 300;
-const REMOVED: &[u8] = b"<value removed>";
+pub(crate) const REMOVED: &[u8] = b"<value removed>";
+/// The directory of the v2 API's users. Their values contain password hashes.
+pub(crate) const V2_USERS: &[u8] = b"/2/users/";
 
 /// A decoded message; values in the order of the schema, repeated ones in the order they came.
 #[derive(Clone, Debug)]
@@ -29,17 +31,6 @@ pub(crate) enum Value<'a> {
     Text(&'a [u8]),
     Enum(i64, &'static [&'static str]),
     Message(Tree<'a>),
-}
-
-/// The credentials to leave out of a request.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Secrets {
-    /// As etcd-dump-logs does.
-    ChangedPasswords,
-    /// etcd 3.4 logs them in plain text.
-    Passwords,
-    /// Also password hashes and tokens.
-    All,
 }
 
 /// The bytes are not a message of the schema.
@@ -68,35 +59,27 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// Replaces the credentials in an `InternalRaftRequest` or a v2 request.
-    pub(crate) fn without_secrets(&self, secrets: Secrets) -> Self {
+    /// Replaces the passwords, password hashes and tokens in an `InternalRaftRequest` or a v2 request.
+    pub(crate) fn without_secrets(&self) -> Self {
         let mut tree = self.clone();
-        tree.remove_v2_user(secrets);
-        for (request, value) in &mut tree.values {
-            let Value::Message(inner) = value else {
-                continue;
-            };
-            inner.remove_v2_user(secrets);
-            for (field, value) in &mut inner.values {
-                let is_secret = match (field.name, secrets) {
-                    ("password", Secrets::ChangedPasswords) => {
-                        request.name == "auth_user_change_password"
-                    }
-                    ("password", _) | ("hashedPassword" | "simple_token", Secrets::All) => true,
-                    _ => false,
-                };
-                if is_secret {
-                    *value = Value::Text(REMOVED);
-                }
+        tree.remove_own_secrets();
+        for (_, value) in &mut tree.values {
+            if let Value::Message(inner) = value {
+                inner.remove_own_secrets();
             }
         }
         tree
     }
 
-    /// The value of a v2 user contains the password's hash.
-    fn remove_v2_user(&mut self, secrets: Secrets) {
-        if secrets == Secrets::All && self.bytes("Path").starts_with(b"/2/users/") {
-            for (_, value) in self.values.iter_mut().filter(|(it, _)| it.name == "Val") {
+    fn remove_own_secrets(&mut self) {
+        let is_v2_user = self.bytes("Path").starts_with(V2_USERS);
+        for (field, value) in &mut self.values {
+            let is_secret = match field.name {
+                "password" | "hashedPassword" | "simple_token" => true,
+                "Val" | "PrevValue" => is_v2_user,
+                _ => false,
+            };
+            if is_secret {
                 *value = Value::Text(REMOVED);
             }
         }

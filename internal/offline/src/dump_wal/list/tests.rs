@@ -40,7 +40,7 @@ fn message_like() -> impl Strategy<Value = Vec<u8>> {
 fn a_method_that_is_no_word_is_quoted() {
     let shown = |data: &[u8]| {
         let placed = placed(0, data.to_vec());
-        describe(&Request::of(&placed.entry), false, Secrets::All)
+        describe(&Request::of(&placed.entry), false)
     };
     // A request of the v2 store with a method of one line break, and with none.
     assert_eq!(shown(&[18, 1, 10]), r#"norm	method="\n" path="" val="""#);
@@ -61,9 +61,9 @@ proptest! {
     ) {
         let placed = placed(kind, data);
         let request = Request::of(&placed.entry);
-        let line = describe(&request, true, Secrets::All);
+        let line = describe(&request, true);
         prop_assert!(!line.contains(['\n', '\r']), "{line:?}");
-        let json = crate::dump_wal::json::entry(&placed, &request, Secrets::All).to_string();
+        let json = crate::dump_wal::json::entry(&placed, &request).to_string();
         prop_assert!(serde_json::from_str::<serde_json::Value>(&json).is_ok());
         let mut filter = Filter::new("Normal,ConfigChange", &[], Some("k")).unwrap();
         filter.passes(&request, None);

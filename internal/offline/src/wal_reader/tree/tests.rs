@@ -145,12 +145,11 @@ fn an_entry_is_shown_however_deep_it_is_nested() {
 
 #[test]
 fn a_v2_users_password_hash_is_a_secret() {
-    let value = |path: &[u8; 10], secrets| {
+    let value = |path: &[u8; 10]| {
         let bytes = [&b"\x1a\x0a"[..], path, b"\x22\x04hash"].concat();
         let tree = Tree::decode(&V2_REQUEST, &bytes).unwrap();
-        tree.without_secrets(secrets).bytes("Val").to_vec()
+        tree.without_secrets().bytes("Val").to_vec()
     };
-    assert_eq!(value(b"/2/users/u", Secrets::All), REMOVED);
-    assert_eq!(value(b"/2/users/u", Secrets::Passwords), b"hash");
-    assert_eq!(value(b"/1/users/u", Secrets::All), b"hash");
+    assert_eq!(value(b"/2/users/u"), REMOVED);
+    assert_eq!(value(b"/1/users/u"), b"hash");
 }
