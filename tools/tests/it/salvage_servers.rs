@@ -21,6 +21,15 @@ fn restore_and_serve(utl: &Path, server: &Path) {
         let scratch = tempfile::tempdir().unwrap();
         let dir = scratch.path();
         let mut member = Member::create(&dir.join("data"), kind);
+        // Every server writes this at its first start. It shows that no user ever existed.
+        let revision = 1_u64.to_be_bytes().to_vec();
+        member.apply(|txn| {
+            txn.put_raw(
+                varve_mvcc::schema::AUTH,
+                "authRevision".into(),
+                revision.into(),
+            )
+        });
         member.fill();
         member.put("lost", "corrupt value");
         member.put("kept", "intact value");

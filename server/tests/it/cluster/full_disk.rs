@@ -122,7 +122,7 @@ fn an_archive_on_the_members_disk_pauses_before_that_is_full() {
     require_varve();
     let (dir, disk) = (scratch(), SmallDisk::mount(320).unwrap());
     let place = disk.0.path().join("archive");
-    std::fs::create_dir(&place).unwrap();
+    fs::create_dir(&place).unwrap();
     let url = format!("file://{}", place.display());
     let mut member = archived(dir.path(), &url, &[]);
     member
