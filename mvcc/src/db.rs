@@ -16,6 +16,8 @@
 //!    every overdue key that it replaces, and unless the backlog is long, of those that it has hidden.
 //! 7. A plain read on a transaction's thread is not older than the transaction. It waits for the sync of earlier commits,
 //!    and so keeps invariant 2. No other read waits for a writer.
+//! 8. Only a keyspace's own methods read or write its keys. Every other call passes its key through `stored_key::plain`, and
+//!    its range omits the keyspaces.
 
 #[cfg(any(feature = "btree", feature = "lsm"))]
 mod access;
@@ -56,6 +58,7 @@ mod shared;
 mod shortage;
 mod shrinker;
 mod snapshot;
+mod stored_key;
 mod subscriptions;
 mod transaction;
 mod ttl;

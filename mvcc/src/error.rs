@@ -127,6 +127,12 @@ pub enum Error {
         /// The cause.
         reason: &'static str,
     },
+    /// A call outside a [keyspace](crate::Keyspace) was given the [stored form](crate::Keyspace::key) of one of its keys.
+    #[non_exhaustive]
+    KeyspaceKey {
+        /// The keyspace's name.
+        keyspace: String,
+    },
     /// A [typed keyspace](crate::TypedKeyspace) has keys that were written with other types, or without any.
     #[non_exhaustive]
     WrongType {
@@ -231,6 +237,10 @@ impl fmt::Display for Error {
             ),
             Self::Open { path, reason } => write!(f, "failed to open {}: {reason}", path.display()),
             Self::InvalidWatch { reason } => write!(f, "failed to create the watcher: {reason}"),
+            Self::KeyspaceKey { keyspace } => write!(
+                f,
+                "failed to use the key: it starts with the stored prefix of keyspace {keyspace:?}; use that keyspace's methods"
+            ),
             Self::WrongType {
                 keyspace,
                 found,

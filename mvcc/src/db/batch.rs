@@ -12,6 +12,7 @@ use std::time::{Duration, SystemTime};
 use parking_lot::{Mutex, ReentrantMutex};
 
 use super::shared::Shared;
+use super::stored_key::plain;
 use super::ttl::Expiry;
 use super::write_set::WriteSet;
 use crate::error::{Error, Result};
@@ -38,7 +39,11 @@ const BYTES_PER_WRITE: usize = 128;
 /// # Ok::<(), varve_mvcc::Error>(())
 /// ```
 #[derive(Default)]
-pub struct WriteBatch(pub(super) WriteSet);
+pub struct WriteBatch {
+    pub(super) writes: WriteSet,
+    /// A keyspace's key that was passed to [`delete`](Self::delete), which cannot return an error.
+    invalid_key: Option<Vec<u8>>,
+}
 
 impl WriteBatch {
     /// Creates an empty batch.
@@ -48,7 +53,8 @@ impl WriteBatch {
 
     /// Sets the value of a key and removes any TTL. An empty key or a pair of 2 GiB is an error.
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.0.put(key.as_ref(), value.as_ref(), Expiry::Never)
+        self.writes
+            .put(plain(key.as_ref())?, value.as_ref(), Expiry::Never)
     }
 
     /// Sets the value of a key that expires `ttl` after the commit.
@@ -58,8 +64,8 @@ impl WriteBatch {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        self.0
-            .put(key.as_ref(), value.as_ref(), Expiry::after(ttl)?)
+        self.writes
+            .put(plain(key.as_ref())?, value.as_ref(), Expiry::after(ttl)?)
     }
 
     /// See [`Db::put_with_deadline`](crate::Db::put_with_deadline).
@@ -69,18 +75,26 @@ impl WriteBatch {
         value: impl AsRef<[u8]>,
         deadline: SystemTime,
     ) -> Result<()> {
-        self.0
-            .put(key.as_ref(), value.as_ref(), Expiry::at(deadline)?)
+        self.writes
+            .put(plain(key.as_ref())?, value.as_ref(), Expiry::at(deadline)?)
     }
 
-    /// Deletes a key, if it exists at the commit.
+    /// Deletes a key, if it exists at the commit. A keyspace's key makes the commit fail with [`Error::KeyspaceKey`].
     pub fn delete(&mut self, key: impl AsRef<[u8]>) {
-        self.0.delete(key.as_ref());
+        match plain(key.as_ref()) {
+            Ok(key) => self.writes.delete(key),
+            Err(_) => self.invalid_key = Some(key.as_ref().to_vec()),
+        }
+    }
+
+    pub(super) fn into_writes(self) -> Result<WriteSet> {
+        self.invalid_key.as_deref().map(plain).transpose()?;
+        Ok(self.writes)
     }
 
     /// The number of keys that the batch writes.
     pub fn len(&self) -> usize {
-        self.0.len()
+        self.writes.len()
     }
 
     /// Whether the batch writes no key.
@@ -109,6 +123,16 @@ struct Slot {
     result: Option<Result<i64>>,
     waker: Option<Waker>,
     is_observed: bool,
+}
+
+impl Commit {
+    /// The result of a batch that was not submitted.
+    pub(super) fn failed(error: Error) -> Self {
+        Self(Arc::new(Mutex::new(Slot {
+            result: Some(Err(error)),
+            ..Slot::default()
+        })))
+    }
 }
 
 impl Future for Commit {

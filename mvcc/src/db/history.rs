@@ -8,6 +8,7 @@ use bytes::Bytes;
 
 use super::rows;
 use super::shared::PinnedView;
+use super::stored_key::plain;
 use crate::error::{Error, Result};
 use crate::index::{Unreadable, Writes};
 use crate::pair::Event;
@@ -43,6 +44,19 @@ impl History {
             key: Bytes::copy_from_slice(key),
             writes: writes.map_err(Some),
             positions,
+        }
+    }
+
+    /// Like [`new`](Self::new), but yields an error for a keyspace's key.
+    pub(super) fn of_plain(view: PinnedView, key: &[u8]) -> Self {
+        match plain(key) {
+            Ok(key) => Self::new(view, key),
+            Err(error) => Self {
+                view,
+                key: Bytes::copy_from_slice(key),
+                writes: Err(Some(error)),
+                positions: 0..1,
+            },
         }
     }
 

@@ -14,8 +14,9 @@ use varve_backend::Direction;
 
 use super::bounds::Interval;
 use super::shared::PinnedView;
+use super::stored_key::MARK;
 use crate::error::{Error, Result};
-use crate::index::{Bounds, IndexView, KeyParts, Loaded, LocatorSet};
+use crate::index::{IndexView, KeyParts, Loaded, LocatorSet};
 use crate::key_history::Entry;
 use crate::record::Record;
 use crate::revision::{Revision, RowKey};
@@ -160,16 +161,22 @@ impl Iter {
 
     /// The number of remaining pairs, from the index's subtree counts.
     pub(super) fn try_count(self) -> Result<usize> {
-        match self
-            .unread
-            .as_ref()
-            .map_or(Ok(Some(0)), |unread| self.view.count(unread))?
-        {
-            Some(unread) => Ok(self.front.len() + self.back.len() + unread),
-            None => self
-                .keys_only()
-                .try_fold(0, |count, pair| pair.map(|_| count + 1)),
-        }
+        let (view, buffered) = (&self.view, self.front.len() + self.back.len());
+        let Some(unread) = &self.unread else {
+            return Ok(buffered);
+        };
+        let scan = |part: &Interval| {
+            let mut keys = Self::new(view.clone(), part.clone()).keys_only();
+            keys.try_fold(0, |count, pair| pair.map(|_| count + 1))
+        };
+        let count = |part: &Interval| view.count(part)?.map_or_else(|| scan(part), Ok);
+        Ok(match unread.split_at_keyspaces() {
+            // The scan takes one search per keyspace.
+            Some((mixed, [before, after])) => {
+                buffered + count(&before)? + scan(&mixed)? + count(&after)?
+            }
+            None => buffered + count(unread)?,
+        })
     }
 
     /// Buffers the next chunk at one end. On an error, ends the iteration.
@@ -189,7 +196,10 @@ impl Iter {
                 Direction::Forward => &mut self.front,
                 Direction::Backward => &mut self.back,
             });
-            if filled.is_ok()
+            if found.keyspace.is_some() {
+                // The view's other iterators skip a recorded run too, so it must not span a keyspace.
+                run_start = None;
+            } else if filled.is_ok()
                 && is_empty(self)
                 && let Some(last) = &found.last
             {
@@ -220,11 +230,11 @@ impl Iter {
         }
     }
 
-    /// Finds the next `limit` keys, or fewer if their rows are large.
+    /// Finds the next `limit` keys, or fewer if their rows are large or an omitted keyspace follows.
     fn locate(
         &self,
         index: &IndexView,
-        bounds: Bounds<'_>,
+        unread: &Interval,
         direction: Direction,
         limit: usize,
         found: &mut Located,
@@ -234,10 +244,16 @@ impl Iter {
         let uses_locators = self.view.view.view.uses_locators();
         found.chunk.pairs.reserve(limit);
         index.scan(
-            bounds,
+            unread.bounds(),
             self.view.revision,
             direction,
             |key, put, locator, size| {
+                if unread.is_plain && has_mark(key) {
+                    found.keyspace = unread.omitted_around(&key.parts().concat());
+                    if found.keyspace.is_some() {
+                        return ControlFlow::Break(());
+                    }
+                }
                 let value = if self.keys_only {
                     Some(&[][..])
                 } else {
@@ -293,7 +309,7 @@ impl Iter {
             return Ok(());
         };
         self.view.view.with_index(|index| {
-            let located = self.locate(index, unread.bounds(), direction, limit, found);
+            let located = self.locate(index, unread, direction, limit, found);
             located.inspect_err(|_| found.clear())
         })?;
         match (&found.last, &mut self.unread, direction) {
@@ -303,6 +319,9 @@ impl Iter {
             }
             (Some(key), Some(unread), Direction::Backward) => {
                 key[..].clone_into(unread.end.get_or_insert_default());
+            }
+            (None, Some(unread), _) if let Some(keyspace) = &found.keyspace => {
+                unread.skip_keyspace(keyspace, direction);
             }
             _ => self.unread = None,
         }
@@ -362,6 +381,13 @@ impl Iter {
     }
 }
 
+#[inline]
+fn has_mark(key: KeyParts<'_>) -> bool {
+    let [prefix, suffix] = key.parts();
+    prefix.first().or(suffix.first()) == MARK.first()
+        && prefix.iter().chain(suffix).take(MARK.len()).eq(MARK)
+}
+
 /// What the index says about the next pairs.
 #[derive(Default)]
 struct Located {
@@ -371,8 +397,10 @@ struct Located {
     /// An estimate of the rows' size.
     bytes: u64,
     chunk: Chunk,
-    /// The last key, unless the interval is exhausted.
+    /// The last key, if the chunk is full.
     last: Option<SmallVec<[u8; 64]>>,
+    /// The omitted keyspace at which the chunk has ended.
+    keyspace: Option<Interval>,
 }
 
 impl Located {
@@ -382,6 +410,7 @@ impl Located {
         self.chunk.bytes.clear();
         self.chunk.pairs.clear();
         (self.locators, self.bytes, self.last) = (LocatorSet::default(), 0, None);
+        self.keyspace = None;
     }
 }
 

@@ -17,6 +17,7 @@ use super::batch::WriteBatch;
 use super::bounds::{Interval, KeyBounds};
 use super::handle::Db;
 use super::iter::Iter;
+use super::shared::Reader;
 use super::snapshot::Snapshot;
 use super::transaction::Transaction;
 use super::watcher::Watcher;
@@ -26,8 +27,8 @@ use crate::watch::WatchOptions;
 
 /// A named set of keys inside a [`Db`]. Create one with [`Db::keyspace`]; it is cheap to clone.
 ///
-/// Its keys are ordinary keys with a [prefix](Self::key) that its methods add and remove. All keyspaces therefore share
-/// the database's revisions and transactions, and the database's own ranges include them.
+/// Its keys are separate from those of other keyspaces, and from the *plain* keys that the methods of [`Db`] read and write.
+/// All of them share the database's revisions, transactions and compactions.
 ///
 /// Each method is one operation on the database. To combine several, use a [view](KeyspaceView). For keys and values other
 /// than bytes, see [`typed`](Self::typed).
@@ -147,14 +148,16 @@ impl Keyspace {
         self.prefix.name()
     }
 
-    /// The database's key for `key`. With an empty `key`, it is the prefix of the whole keyspace.
+    /// The stored form of `key`, which a client uses once the data is in a cluster. With an empty `key`, it is the prefix of
+    /// the whole keyspace. The methods of [`Db`] reject it with [`Error::KeyspaceKey`](crate::Error::KeyspaceKey).
     pub fn key(&self, key: impl AsRef<[u8]>) -> Vec<u8> {
         self.prefix.key(key.as_ref())
     }
 
     /// See [`Db::get`].
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        self.db.get(self.key(key))
+        self.db
+            .read(&self.prefix.lookup_key(key.as_ref()), Reader::get)
     }
 
     /// See [`Db::get_with`].
@@ -163,7 +166,7 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
-        self.db.get_with(self.key(key), read)
+        self.db.lend(&self.prefix.lookup_key(key.as_ref()), read)
     }
 
     /// See [`Db::get_pair`].
@@ -173,17 +176,20 @@ impl Keyspace {
 
     /// See [`Db::contains_key`].
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.db.contains_key(self.key(key))
+        self.db
+            .read(&self.prefix.lookup_key(key.as_ref()), Reader::contains_key)
     }
 
     /// See [`Db::ttl`].
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-        self.db.ttl(self.key(key))
+        let expiry = self.db.expiry(&self.prefix.lookup_key(key.as_ref()))?;
+        Ok(expiry.time_left(&*self.db.shared().clock))
     }
 
     /// See [`Db::deadline`].
     pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
-        self.db.deadline(self.key(key))
+        let expiry = self.db.expiry(&self.prefix.lookup_key(key.as_ref()))?;
+        Ok(expiry.deadline(&*self.db.shared().clock))
     }
 
     /// See [`Db::history`].
@@ -252,9 +258,8 @@ impl Keyspace {
     /// See [`Db::watch_with`]. The keys in the options and in the events have no prefix, and an open range ends with the
     /// keyspace.
     pub fn watch_with(&self, options: WatchOptions) -> Result<Watcher> {
-        let mut watcher = self.db.watch_with(self.prefix.watch_options(options)?)?;
-        watcher.0.prefix_len = self.prefix.len();
-        Ok(watcher)
+        let options = self.prefix.watch_options(options)?;
+        self.db.subscribe(options, Some(self.prefix.len()))
     }
 }
 
@@ -262,7 +267,9 @@ impl Keyspace {
 impl Keyspace {
     /// See [`Db::put`].
     pub fn put(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<i64> {
-        self.db.put(self.prefix.nonempty_key(key.as_ref())?, value)
+        let mut batch = WriteBatch::new();
+        self.in_batch(&mut batch).put(key, value)?;
+        self.db.write(batch)
     }
 
     /// See [`Db::put_with_ttl`].
@@ -272,8 +279,9 @@ impl Keyspace {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<i64> {
-        let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.db.put_with_ttl(key, value, ttl)
+        let mut batch = WriteBatch::new();
+        self.in_batch(&mut batch).put_with_ttl(key, value, ttl)?;
+        self.db.write(batch)
     }
 
     /// See [`Db::put_with_deadline`].
@@ -283,20 +291,22 @@ impl Keyspace {
         value: impl AsRef<[u8]>,
         deadline: SystemTime,
     ) -> Result<i64> {
-        let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.db.put_with_deadline(key, value, deadline)
+        let mut batch = WriteBatch::new();
+        self.in_batch(&mut batch)
+            .put_with_deadline(key, value, deadline)?;
+        self.db.write(batch)
     }
 
     /// See [`Db::replace_value`].
     pub fn replace_value(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
-        let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.db.replace_value(key, value)
+        self.db
+            .transaction(|tx| self.in_transaction(tx).replace_value(key, value))
     }
 
     /// See [`Db::put_if_absent`].
     pub fn put_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.db.put_if_absent(key, value)
+        self.db.write_if(&key, None, Some(value.as_ref()))
     }
 
     /// See [`Db::compare_and_swap`]. A swap removes any TTL.
@@ -307,7 +317,8 @@ impl Keyspace {
         new: impl AsRef<[u8]>,
     ) -> Result<bool> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.db.compare_and_swap(key, expected, new)
+        self.db
+            .write_if(&key, Some(expected.as_ref()), Some(new.as_ref()))
     }
 
     /// See [`Db::compare_and_delete`].
@@ -316,12 +327,14 @@ impl Keyspace {
         key: impl AsRef<[u8]>,
         expected: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        self.db.compare_and_delete(self.key(key), expected)
+        let key = self.prefix.lookup_key(key.as_ref());
+        self.db.write_if(&key, Some(expected.as_ref()), None)
     }
 
     /// See [`Db::delete`].
     pub fn delete(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.db.delete(self.key(key))
+        self.db
+            .transaction(|tx| self.in_transaction(tx).delete(key))
     }
 
     /// See [`Db::delete_range`].

@@ -11,6 +11,7 @@ use super::bounds::Interval;
 use super::iter::Iter;
 use super::pending::{Pending, PendingIter};
 use super::shared::PinnedView;
+use super::stored_key::keyspace_of;
 use super::write_set::detach;
 use crate::error::Result;
 
@@ -112,6 +113,9 @@ impl<'a> TransactionIter<'a> {
     pub(super) fn count_all(&self) -> Result<usize> {
         let (mut puts, mut replaced) = (0, 0);
         for (key, write) in self.pending.read_recursive().writes().range(&self.interval) {
+            if self.interval.is_plain && keyspace_of(key).is_some() {
+                continue;
+            }
             puts += usize::from(write.value().is_some());
             replaced += usize::from(self.base.contains_key(key)?);
         }
@@ -125,12 +129,19 @@ impl<'a> TransactionIter<'a> {
         let end = usize::from(direction == Direction::Backward);
         // The first and the latest of the deleted keys that this call has passed.
         let mut skipped: Option<(Bytes, Bytes)> = None;
+        let record = |skipped: Option<(Bytes, Bytes)>| {
+            if let Some((gaps, (a, b))) = gaps.zip(skipped) {
+                gaps.add(a.clone().min(b.clone()), a.max(b));
+            }
+        };
         let mut pair = loop {
             let key = match self.step(direction) {
                 Some(Step::Deleted(key)) => key,
                 Some(Step::Pair(pair)) => break Some(pair),
                 None => break None,
             };
+            // The transaction's other iterators skip a gap too, so it must not span a keyspace.
+            record(skipped.take_if(|(_, latest)| self.interval.may_omit_between(latest, &key)));
             let far = gaps
                 .and_then(|gaps| gaps.containing(&key))
                 .map(|gap| <[_; 2]>::from(gap)[1 - end].clone());
@@ -141,9 +152,7 @@ impl<'a> TransactionIter<'a> {
             }
             skipped = Some((skipped.map_or(key, |(first, _)| first), far));
         };
-        if let Some((gaps, (a, b))) = gaps.zip(skipped) {
-            gaps.add(a.clone().min(b.clone()), a.max(b));
-        }
+        record(skipped);
         if let Some(Ok((key, _))) = &mut pair {
             self.passed[end] = Some(key.clone());
             key.advance(self.prefix_len);

@@ -92,6 +92,11 @@ impl<'a> PendingIter<'a> {
                 Direction::Forward => unread.next()?,
                 Direction::Backward => unread.next_back()?,
             };
+            if let Some(keyspace) = cursor.unread.omitted_around(key) {
+                cursor.unread.skip_keyspace(&keyspace, direction);
+                unread = state.writes.range(&cursor.unread);
+                continue;
+            }
             let replaced = cursor.replaced.remove(key);
             if let Some(write) = replaced.unwrap_or_else(|| Some(write.clone())) {
                 break (key.clone(), write);

@@ -10,6 +10,7 @@ use super::history::History;
 use super::iter::Iter;
 use super::shared::Reader;
 use super::snapshot::Snapshot;
+use super::stored_key::plain;
 use super::subscriptions::Subscription;
 use super::ttl::Expiry;
 use super::watcher::Watcher;
@@ -29,7 +30,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        self.read(key.as_ref(), Reader::get)
+        self.read(plain(key.as_ref())?, Reader::get)
     }
 
     /// Lends the value of a key to `read`, which saves [`get`](Self::get)'s copy. No lock is held during the call.
@@ -46,8 +47,12 @@ impl Db {
         key: impl AsRef<[u8]>,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
-        self.shared().await_base_of(key.as_ref())?;
-        self.shared().pin_visible()?.get_with(key.as_ref(), read)
+        self.lend(plain(key.as_ref())?, read)
+    }
+
+    pub(super) fn lend<T>(&self, key: &[u8], read: impl FnOnce(&[u8]) -> T) -> Result<Option<T>> {
+        self.shared().await_base_of(key)?;
+        self.shared().pin_visible()?.get_with(key, read)
     }
 
     /// Returns the value of a key with its revisions and version.
@@ -61,7 +66,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        self.read(key.as_ref(), Reader::get_pair)
+        self.read(plain(key.as_ref())?, Reader::get_pair)
     }
 
     /// Returns whether a key exists, usually without reading its value.
@@ -73,16 +78,20 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.read(key.as_ref(), Reader::contains_key)
+        self.read(plain(key.as_ref())?, Reader::contains_key)
     }
 
-    fn read<T>(&self, key: &[u8], read: impl FnOnce(&Reader, &[u8]) -> Result<T>) -> Result<T> {
+    pub(super) fn read<T>(
+        &self,
+        key: &[u8],
+        read: impl FnOnce(&Reader, &[u8]) -> Result<T>,
+    ) -> Result<T> {
         self.shared().await_base_of(key)?;
         let store = self.shared().store()?;
         read(&self.shared().read(&store), key)
     }
 
-    /// The number of keys, from the index's counts. `range(..)?.keys().count()` does the same for any range.
+    /// The number of keys outside the [keyspaces](Self::keyspace), from the index's counts. `range(..)?.keys().count()` does the same for any range.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -97,7 +106,7 @@ impl Db {
         self.range(..)?.try_count()
     }
 
-    /// Whether the database has no keys.
+    /// Whether the database has no keys outside the [keyspaces](Self::keyspaces).
     pub fn is_empty(&self) -> Result<bool> {
         Ok(self.range(..)?.keys().try_next()?.is_none())
     }
@@ -124,22 +133,27 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-        Ok(self.expiry(key.as_ref())?.time_left(&*self.shared().clock))
+        Ok(self
+            .expiry(plain(key.as_ref())?)?
+            .time_left(&*self.shared().clock))
     }
 
     /// Returns the time at which a key expires, or `None` if it does not exist or has no TTL. See
     /// [`put_with_deadline`](Self::put_with_deadline).
     pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
-        Ok(self.expiry(key.as_ref())?.deadline(&*self.shared().clock))
+        Ok(self
+            .expiry(plain(key.as_ref())?)?
+            .deadline(&*self.shared().clock))
     }
 
-    fn expiry(&self, key: &[u8]) -> Result<Expiry> {
-        let lease = self.get_pair(key)?.map_or(0, |pair| pair.lease);
+    pub(super) fn expiry(&self, key: &[u8]) -> Result<Expiry> {
+        let lease = self
+            .read(key, Reader::get_pair)?
+            .map_or(0, |pair| pair.lease);
         Ok(self.shared().deadlines.expiry_of(lease))
     }
 
-    /// Iterates over a range of keys at the current revision. A range without an end, such as `..`, also covers the
-    /// [keyspaces](Self::keyspace).
+    /// Iterates over a range of keys at the current revision.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -182,7 +196,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn history(&self, key: impl AsRef<[u8]>) -> Result<History> {
-        Ok(History::new(self.shared().pin()?, key.as_ref()))
+        Ok(History::new(self.shared().pin()?, plain(key.as_ref())?))
     }
 
     /// Returns a consistent view of the current revision, for several reads. Like every read, it does not wait for
@@ -292,6 +306,18 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn watch_with(&self, options: WatchOptions) -> Result<Watcher> {
+        if options.end.is_empty() {
+            plain(&options.key)?;
+        }
+        self.subscribe(options, None)
+    }
+
+    /// Watches plain keys, or those of the keyspace whose prefix has `prefix_len` bytes.
+    pub(super) fn subscribe(
+        &self,
+        options: WatchOptions,
+        prefix_len: Option<usize>,
+    ) -> Result<Watcher> {
         let shared = self.shared();
         if shared.is_concurrent_reader {
             let reason =
@@ -300,6 +326,6 @@ impl Db {
         }
         shared.await_base()?;
         let store = shared.store()?;
-        Subscription::new(&shared.subscriptions, &store, options).map(Watcher)
+        Subscription::new(&shared.subscriptions, &store, options, prefix_len).map(Watcher)
     }
 }

@@ -8,6 +8,7 @@ use super::bounds::{Interval, KeyBounds};
 use super::history::History;
 use super::iter::Iter;
 use super::shared::PinnedView;
+use super::stored_key::plain;
 use crate::error::Result;
 use crate::pair::Pair;
 
@@ -44,7 +45,7 @@ impl Snapshot {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        self.0.get(key.as_ref())
+        self.0.get(plain(key.as_ref())?)
     }
 
     /// Lends the value of a key to `read`, like [`Db::get_with`](crate::Db::get_with).
@@ -53,7 +54,7 @@ impl Snapshot {
         key: impl AsRef<[u8]>,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
-        self.0.get_with(key.as_ref(), read)
+        self.0.get_with(plain(key.as_ref())?, read)
     }
 
     /// Returns the value of a key with its revisions and version.
@@ -66,12 +67,12 @@ impl Snapshot {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        self.0.get_pair(key.as_ref())
+        self.0.get_pair(plain(key.as_ref())?)
     }
 
     /// Returns whether a key exists.
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.0.contains_key(key.as_ref())
+        self.0.contains_key(plain(key.as_ref())?)
     }
 
     /// Iterates over a range of keys.
@@ -112,7 +113,7 @@ impl Snapshot {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn history(&self, key: impl AsRef<[u8]>) -> History {
-        History::new(self.0.clone(), key.as_ref())
+        History::of_plain(self.0.clone(), key.as_ref())
     }
 
     /// The stored rows in etcd's [`schema`](crate::schema), for inspection tools. They can include later revisions.

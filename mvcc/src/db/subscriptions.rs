@@ -11,6 +11,7 @@ use std::thread::{self, ThreadId};
 
 use parking_lot::Mutex;
 
+use super::stored_key::keyspace_of;
 use crate::error::{Error, Result};
 use crate::pair::Event;
 use crate::store::Store;
@@ -69,6 +70,8 @@ struct State {
     events: VecDeque<Event>,
     /// Reported after the last event.
     error: Option<Error>,
+    /// The length of the watched keyspace's prefix, or `None` for a watcher of plain keys.
+    prefix_len: Option<usize>,
 }
 
 impl State {
@@ -80,7 +83,14 @@ impl State {
         let items = stream.drain(max_bytes);
         for item in &items {
             match item.events() {
-                Ok(events) => self.events.extend(events),
+                Ok(events) => {
+                    let prefix_len = self.prefix_len;
+                    let in_scope = |event: Event| match prefix_len {
+                        Some(len) => Some(event.without_prefix(len)),
+                        None => keyspace_of(event.key()).is_none().then_some(event),
+                    };
+                    self.events.extend(events.into_iter().filter_map(in_scope));
+                }
                 Err(error) => {
                     self.end(Some(error));
                     break;
@@ -165,8 +175,6 @@ pub(super) struct Subscription {
     id: u64,
     mailbox: Arc<Mailbox>,
     registry: Arc<Subscriptions>,
-    /// The bytes to remove from the front of each key. All watched keys must have them.
-    pub prefix_len: usize,
 }
 
 impl Subscription {
@@ -174,6 +182,7 @@ impl Subscription {
         registry: &Arc<Subscriptions>,
         store: &Store,
         mut options: WatchOptions,
+        prefix_len: Option<usize>,
     ) -> Result<Self> {
         if options.key.is_empty() && options.end.is_empty() {
             return Err(Error::EmptyKey);
@@ -203,6 +212,7 @@ impl Subscription {
             source: Some((stream, watcher)),
             events: VecDeque::new(),
             error: None,
+            prefix_len,
         });
         let mailbox = Arc::new(Mailbox { state, waker });
         let id = registry.next_id.fetch_add(1, Ordering::Relaxed);
@@ -211,7 +221,6 @@ impl Subscription {
             id,
             mailbox,
             registry: Arc::clone(registry),
-            prefix_len: 0,
         })
     }
 
@@ -232,8 +241,7 @@ impl Subscription {
         let (registry, slot) = (&self.registry, &self.mailbox.waker);
         let next = state.events.front();
         if next.is_some_and(|event| registry.is_visible_or_wake(event.revision(), slot)) {
-            let event = state.events.pop_front();
-            return Poll::Ready(event.map(|event| Ok(event.without_prefix(self.prefix_len))));
+            return Poll::Ready(state.events.pop_front().map(Ok));
         }
         if let Some(failure) = registry.failure.get() {
             // Any remaining events belong to commits that failed.

@@ -17,6 +17,7 @@ use super::iter::Iter;
 use super::merge::TransactionIter;
 use super::pending::Pending;
 use super::shared::{PinnedView, Shared, WriteGuard};
+use super::stored_key::plain;
 use super::ttl::Expiry;
 use super::write_set::Write;
 use crate::error::Result;
@@ -109,7 +110,7 @@ impl<'db> Transaction<'db> {
         let counted = before
             .next_back()
             .filter(|(_, (keys, _))| keys.contains(key));
-        let existed = counted.is_some() && self.contains_key(key)?;
+        let existed = counted.is_some() && self.exists(key)?;
         let mut pending = self.pending.write();
         match value {
             Some((value, expiry)) => pending.for_write_of(key).put(key, value, expiry)?,
@@ -132,7 +133,10 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        let key = key.as_ref();
+        self.value(plain(key.as_ref())?)
+    }
+
+    pub(super) fn value(&self, key: &[u8]) -> Result<Option<Bytes>> {
         if let Some(write) = self.written(key) {
             return Ok(write.into_value());
         }
@@ -155,7 +159,10 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        let key = key.as_ref();
+        self.pair(plain(key.as_ref())?)
+    }
+
+    pub(super) fn pair(&self, key: &[u8]) -> Result<Option<Pair>> {
         let committed = self.base()?.get_pair(key)?;
         let Some(write) = self.written(key) else {
             return Ok(committed);
@@ -177,21 +184,33 @@ impl<'db> Transaction<'db> {
     /// A put with this TTL would move the deadline by the transaction's duration, which [`replace_value`](Self::replace_value)
     /// does not.
     pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-        let expiry = self.expiry(key.as_ref())?;
+        self.ttl_of(plain(key.as_ref())?)
+    }
+
+    pub(super) fn ttl_of(&self, key: &[u8]) -> Result<Option<Duration>> {
+        let expiry = self.expiry(key)?;
         Ok(expiry.and_then(|it| it.time_left(&*self.shared.clock)))
     }
 
     /// Like [`Db::deadline`](crate::Db::deadline), including this transaction's writes. Their TTLs count from now.
     pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
-        let expiry = self.expiry(key.as_ref())?;
+        self.deadline_of(plain(key.as_ref())?)
+    }
+
+    pub(super) fn deadline_of(&self, key: &[u8]) -> Result<Option<SystemTime>> {
+        let expiry = self.expiry(key)?;
         Ok(expiry.and_then(|it| it.deadline(&*self.shared.clock)))
     }
 
     /// Returns whether a key exists, including this transaction's writes.
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        match self.written(key.as_ref()) {
+        self.exists(plain(key.as_ref())?)
+    }
+
+    pub(super) fn exists(&self, key: &[u8]) -> Result<bool> {
+        match self.written(key) {
             Some(write) => Ok(write.value().is_some()),
-            None => self.base()?.contains_key(key.as_ref()),
+            None => self.base()?.contains_key(key),
         }
     }
 
@@ -302,7 +321,7 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
-        self.write(key.as_ref(), Some((value.as_ref(), Expiry::Never)))
+        self.write(plain(key.as_ref())?, Some((value.as_ref(), Expiry::Never)))
     }
 
     /// Sets the value of a key that expires `ttl` after the commit. See
@@ -325,7 +344,10 @@ impl<'db> Transaction<'db> {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<()> {
-        self.write(key.as_ref(), Some((value.as_ref(), Expiry::after(ttl)?)))
+        self.write(
+            plain(key.as_ref())?,
+            Some((value.as_ref(), Expiry::after(ttl)?)),
+        )
     }
 
     /// See [`Db::put_with_deadline`](crate::Db::put_with_deadline). Until the commit, the transaction reads the value even
@@ -336,7 +358,10 @@ impl<'db> Transaction<'db> {
         value: impl AsRef<[u8]>,
         deadline: SystemTime,
     ) -> Result<()> {
-        self.write(key.as_ref(), Some((value.as_ref(), Expiry::at(deadline)?)))
+        self.write(
+            plain(key.as_ref())?,
+            Some((value.as_ref(), Expiry::at(deadline)?)),
+        )
     }
 
     /// See [`Db::replace_value`](crate::Db::replace_value). A key that this transaction can read is replaced, and is gone
@@ -346,7 +371,7 @@ impl<'db> Transaction<'db> {
         key: impl AsRef<[u8]>,
         value: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        self.replace(key.as_ref(), value.as_ref())
+        self.replace(plain(key.as_ref())?, value.as_ref())
     }
 
     pub(super) fn replace(&self, key: &[u8], value: &[u8]) -> Result<bool> {
@@ -367,11 +392,11 @@ impl<'db> Transaction<'db> {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn delete(&mut self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.delete_key(key.as_ref())
+        self.delete_key(plain(key.as_ref())?)
     }
 
     pub(super) fn delete_key(&self, key: &[u8]) -> Result<bool> {
-        let existed = self.contains_key(key)?;
+        let existed = self.exists(key)?;
         // The write makes an overdue key expire now, whatever the backlog.
         let is_overdue = |base: &PinnedView| {
             base.overdue

@@ -386,15 +386,15 @@ impl<K: TypedKey, V: ValueCodec> TypedKeyspace<K, V> {
     }
 
     /// The start of the keys that [`prefix`](Self::prefix) returns, in the [untyped](Self::untyped) keyspace.
-    /// [`Keyspace::key`] converts it to a prefix for the database itself, or for a client of a cluster that has its data.
+    /// [`Keyspace::key`] converts it to a prefix for a client of a cluster that has the database's data.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
     /// let readings = db.keyspace("readings").typed::<(String, u64), f32>();
     /// readings.put(("oslo", 9), &-2.5)?;
     /// readings.put(("oslofjord", 9), &1.0)?;
-    /// let stored = readings.untyped().key(readings.encode_prefix(("oslo",)));
-    /// assert_eq!(db.prefix(stored)?.count(), 1);
+    /// let start = readings.encode_prefix(("oslo",));
+    /// assert_eq!(readings.untyped().prefix(start)?.count(), 1);
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn encode_prefix(&self, prefix: impl KeyPrefix<K>) -> Vec<u8> {

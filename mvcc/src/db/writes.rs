@@ -7,7 +7,9 @@ use bytes::Bytes;
 use super::batch::{Commit, WriteBatch};
 use super::bounds::{Interval, KeyBounds};
 use super::handle::Db;
+use super::stored_key::plain;
 use super::transaction::Transaction;
+use super::ttl::Expiry;
 use crate::error::{Error, Result};
 
 /// # Writing
@@ -109,8 +111,8 @@ impl Db {
 
     /// Commits a batch as one revision. Returns that, or the current one if no key changed.
     pub fn write(&self, batch: WriteBatch) -> Result<i64> {
-        let shared = self.after_batches();
-        shared.commit_writes(shared.lock_writes()?, shared.durability, batch.0)
+        let (writes, shared) = (batch.into_writes()?, self.after_batches());
+        shared.commit_writes(shared.lock_writes()?, shared.durability, writes)
     }
 
     /// Like [`write`](Self::write), but does not block. A background thread commits batches in the order of these calls,
@@ -129,7 +131,9 @@ impl Db {
     /// }
     /// ```
     pub fn write_async(&self, batch: WriteBatch) -> Commit {
-        self.submit(batch.0)
+        batch
+            .into_writes()
+            .map_or_else(Commit::failed, |writes| self.submit(writes))
     }
 
     /// Deletes the pair with the lowest key, and returns it.
@@ -160,8 +164,6 @@ impl Db {
 
     /// Deletes a range of keys. Returns how many existed.
     ///
-    /// **A range without an end also deletes the keys of all [keyspaces](Self::keyspace).**
-    ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
     /// for day in ["03-01", "03-02", "04-01"] {
@@ -174,7 +176,7 @@ impl Db {
         self.transaction(|tx| tx.delete_range(range))
     }
 
-    /// Deletes the keys that start with `prefix`, which is all keys if it is empty. Returns how many existed.
+    /// Deletes the keys that start with `prefix`, which is all keys outside the keyspaces if it is empty. Returns how many existed.
     ///
     /// ```
     /// # let db = varve_mvcc::Db::in_memory()?;
@@ -204,7 +206,11 @@ impl Db {
         expected: impl AsRef<[u8]>,
         new: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        self.write_if(key.as_ref(), Some(expected.as_ref()), Some(new.as_ref()))
+        self.write_if(
+            plain(key.as_ref())?,
+            Some(expected.as_ref()),
+            Some(new.as_ref()),
+        )
     }
 
     /// Deletes a key if its value is `expected`. Returns whether it matched.
@@ -221,7 +227,7 @@ impl Db {
         key: impl AsRef<[u8]>,
         expected: impl AsRef<[u8]>,
     ) -> Result<bool> {
-        self.write_if(key.as_ref(), Some(expected.as_ref()), None)
+        self.write_if(plain(key.as_ref())?, Some(expected.as_ref()), None)
     }
 
     /// Creates a key if it does not exist. Returns whether it was created.
@@ -233,18 +239,23 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn put_if_absent(&self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<bool> {
-        self.write_if(key.as_ref(), None, Some(value.as_ref()))
+        self.write_if(plain(key.as_ref())?, None, Some(value.as_ref()))
     }
 
-    fn write_if(&self, key: &[u8], expected: Option<&[u8]>, new: Option<&[u8]>) -> Result<bool> {
+    pub(super) fn write_if(
+        &self,
+        key: &[u8],
+        expected: Option<&[u8]>,
+        new: Option<&[u8]>,
+    ) -> Result<bool> {
         new.map_or(Ok(()), |value| crate::record::check_size(key, value))?;
-        let mut tx = self.begin()?;
-        if tx.get(key)?.as_deref() != expected {
+        let tx = self.begin()?;
+        if tx.value(key)?.as_deref() != expected {
             return tx.abort().map(|()| false);
         }
         match new {
-            Some(value) => tx.put(key, value)?,
-            None => drop(tx.delete(key)?),
+            Some(value) => tx.write(key, Some((value, Expiry::Never)))?,
+            None => drop(tx.delete_key(key)?),
         }
         tx.commit().map(|_| true)
     }

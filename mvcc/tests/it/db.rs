@@ -31,6 +31,7 @@ mod metered;
 mod model;
 mod order;
 mod panics;
+mod plain_keys;
 #[cfg(all(target_os = "linux", target_pointer_width = "64"))]
 mod reader_processes;
 mod readers;

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
-use varve_mvcc::{AsKey, Db, DbOptions, EngineKind, ManualClock, Result, TypedKey, ValueCodec, WriteBatch, typed_key};
+use varve_mvcc::{AsKey, Db, DbOptions, EngineKind, Keyspace, ManualClock, Result, TypedKey, ValueCodec, WriteBatch, typed_key};
 
 const STEPS: u32 = 70;
 /// The steps before this one load the keys. Later ones write a few scattered keys, which leaves buffers in the index.
@@ -124,14 +124,34 @@ fn create(dir: &Path, engine: EngineKind) -> Result<Db> {
     Ok(db)
 }
 
+/// The keyspace of a stored key, and the key within it.
+fn split<'a>(db: &Db, key: &'a [u8]) -> Option<(Keyspace, &'a [u8])> {
+    let mut keyspaces = KEYSPACES.into_iter().flatten().map(|name| db.keyspace(name));
+    keyspaces.find_map(|keyspace| key.strip_prefix(&keyspace.key("")[..]).map(|rest| (keyspace, rest)))
+}
+
+/// The plain pairs and those of the untyped keyspaces, by their stored keys.
+fn stored_pairs(db: &Db, revision: i64) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let (snapshot, mut pairs) = (db.snapshot_at(revision)?, Vec::new());
+    for pair in snapshot.range(..) {
+        pairs.push(pair.map(|(key, value)| (key.to_vec(), value.to_vec()))?);
+    }
+    for keyspace in KEYSPACES.into_iter().flatten().map(|name| db.keyspace(name)) {
+        for pair in keyspace.in_snapshot(&snapshot).range(..)? {
+            pairs.push(pair.map(|(key, value)| (keyspace.key(key), value.to_vec()))?);
+        }
+    }
+    pairs.sort();
+    Ok(pairs)
+}
+
 fn check(db: &Db, elapsed: Duration) -> Result<()> {
     assert_eq!(db.oldest_revision()?, COMPACTED);
     typed(db, None)?;
     assert_eq!(db.keyspaces()?, [&["gr\u{f6}\u{df}e"][..], &TYPED, &["user", "users"]].concat());
-    let (mut model, typed_prefixes) = (BTreeMap::new(), TYPED.map(|name| db.keyspace(name).key("")));
+    let mut model = BTreeMap::new();
     let compare = |revision, model: &BTreeMap<Vec<u8>, Write>| -> Result<()> {
-        let mut pairs = db.snapshot_at(revision)?.range(..).collect::<Result<Vec<_>>>()?;
-        pairs.retain(|(key, _)| !typed_prefixes.iter().any(|prefix| key.starts_with(prefix)));
+        let pairs = stored_pairs(db, revision)?;
         let expected = model.iter().map(|(key, write)| (&key[..], write.value.as_deref()));
         assert!(pairs.iter().map(|(k, v)| (&k[..], Some(&v[..]))).eq(expected), "revision {revision} differs");
         Ok(())
@@ -145,16 +165,22 @@ fn check(db: &Db, elapsed: Duration) -> Result<()> {
     }
     for n in 0..4 {
         let write = |step| writes(db, step).nth(n).expect("every step has it");
-        let history = db.snapshot_at(i64::from(STEPS) + 2)?.history(write(0).key).collect::<Result<Vec<_>>>()?;
+        let (snapshot, key) = (db.snapshot_at(i64::from(STEPS) + 2)?, write(0).key);
+        let history: Vec<_> = match split(db, &key) {
+            Some((keyspace, key)) => keyspace.in_snapshot(&snapshot).history(key)?.collect::<Result<_>>()?,
+            None => snapshot.history(&key).collect::<Result<_>>()?,
+        };
         let expected = (COMPACTED as u32 - 3..STEPS).map(|step| (i64::from(step) + 3, write(step).value));
         assert!(history.iter().map(|event| (event.revision(), event.value().map(|v| v.to_vec()))).eq(expected), "history {n} differs");
     }
     // The newest revision shows that the expired keys are deleted, and not only hidden.
     model.retain(|_, write| write.ttl.is_none_or(|ttl| ttl > elapsed));
     compare(db.revision(), &model)?;
-    assert_eq!(db.len()?, model.len() + TYPED.len());
+    let counts = db.keyspaces()?.into_iter().map(|name| db.keyspace(&name).len());
+    assert_eq!(db.len()? + counts.sum::<Result<usize>>()?, model.len() + TYPED.len());
     for (key, write) in &model {
-        assert_eq!(db.ttl(key)?, write.ttl.map(|ttl| ttl - elapsed));
+        let ttl = split(db, key).map_or_else(|| db.ttl(key), |(keyspace, key)| keyspace.ttl(key))?;
+        assert_eq!(ttl, write.ttl.map(|ttl| ttl - elapsed));
     }
     db.verify()
 }

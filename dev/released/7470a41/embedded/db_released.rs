@@ -68,6 +68,21 @@ fn create(dir: &Path, engine: EngineKind) -> Result<Db> {
     Ok(db)
 }
 
+/// The plain pairs and those of the untyped keyspaces, by their stored keys.
+fn stored_pairs(db: &Db, revision: i64) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    let (snapshot, mut pairs) = (db.snapshot_at(revision)?, Vec::new());
+    for pair in snapshot.range(..) {
+        pairs.push(pair.map(|(key, value)| (key.to_vec(), value.to_vec()))?);
+    }
+    for keyspace in KEYSPACES.into_iter().flatten().map(|name| db.keyspace(name)) {
+        for pair in keyspace.in_snapshot(&snapshot).range(..)? {
+            pairs.push(pair.map(|(key, value)| (keyspace.key(key), value.to_vec()))?);
+        }
+    }
+    pairs.sort();
+    Ok(pairs)
+}
+
 fn check(db: &Db, later_writes: i64) -> Result<()> {
     assert_eq!(
         (db.revision(), db.oldest_revision()?),
@@ -79,10 +94,7 @@ fn check(db: &Db, later_writes: i64) -> Result<()> {
         model.retain(|_, write| write.value.is_some());
         let revision = i64::from(step) + 2;
         if revision >= COMPACTED {
-            let pairs = db
-                .snapshot_at(revision)?
-                .range(..)
-                .collect::<Result<Vec<_>>>()?;
+            let pairs = stored_pairs(db, revision)?;
             let expected = model
                 .iter()
                 .map(|(key, write)| (&key[..], write.value.as_deref()));
@@ -95,9 +107,10 @@ fn check(db: &Db, later_writes: i64) -> Result<()> {
             );
         }
     }
-    for (key, write) in &model {
+    for write in model.values() {
+        let ttl = write.keyspace.map_or_else(|| db.ttl(&write.key), |name| db.keyspace(name).ttl(&write.key))?;
         assert_eq!(
-            db.ttl(key)?.map(|left| left > DECADES / 2),
+            ttl.map(|left| left > DECADES / 2),
             write.has_ttl.then_some(true)
         );
     }

@@ -2,11 +2,11 @@
 
 use varve_backend::Direction;
 
-use super::prefix::{MARK, Prefix};
 use super::source::{KeySource, Span};
 use crate::db::bounds::Interval;
 use crate::db::handle::Db;
 use crate::db::snapshot::Snapshot;
+use crate::db::stored_key::{self, MARK};
 use crate::db::transaction::Transaction;
 use crate::error::Result;
 
@@ -16,12 +16,12 @@ const STEP_BYTES: usize = 512 << 10;
 
 /// Needs one search per keyspace, and one per key under the mark that belongs to none.
 fn names(source: impl KeySource) -> Result<Vec<String>> {
-    let (mut names, mut rest) = (Vec::new(), Interval::of_prefix(MARK));
+    let (mut names, mut rest) = (Vec::new(), Interval::of_prefix(MARK).with_keyspaces());
     while let Some(key) = source.first_key_in(Span(rest.clone()))? {
-        match Prefix::of_key(&key) {
-            Some(prefix) => {
-                names.push(prefix.name().to_owned());
-                rest.start = prefix.all().end.expect("the mark has a successor");
+        match stored_key::keyspace_of(&key) {
+            Some(name) => {
+                names.push(name.to_owned());
+                rest.skip_keyspace(&Interval::of_keyspace(name), Direction::Forward);
             }
             None => rest.skip_through(&key, Direction::Forward),
         }
@@ -50,13 +50,13 @@ impl Db {
     /// For the dump tools: the name of the keyspace that has the stored key `key`, and the key within it.
     #[doc(hidden)]
     pub fn split_stored_key(key: &[u8]) -> Option<(&str, &[u8])> {
-        Prefix::split(key)
+        stored_key::split(key)
     }
 
     /// For the dump tools: the bytes that precede every stored key of a keyspace.
     #[doc(hidden)]
     pub fn stored_prefix(name: &str) -> Vec<u8> {
-        Prefix::of_name(name).key(&[])
+        stored_key::prefix_of(name)
     }
 
     /// Deletes all keys of a keyspace, however large. Returns whether it had any.
@@ -77,7 +77,7 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn drop_keyspace(&self, name: &str) -> Result<bool> {
-        let mut rest = Prefix::of_name(name).all_with_bare_key();
+        let mut rest = Interval::of_keyspace(name);
         let tx = self.begin()?;
         let existed = tx
             .scan(rest.clone())?

@@ -5,15 +5,11 @@ use std::fmt;
 use bytes::{Buf as _, Bytes};
 
 use crate::db::bounds::Interval;
+use crate::db::stored_key::{MARK, prefix_of};
 use crate::error::{Error, Result};
 use crate::pair::{Event, Pair};
 use crate::range::prefix_end;
 use crate::watch::WatchOptions;
-
-/// No UTF-8 text begins with this.
-pub(super) const MARK: &[u8] = b"\xffks";
-/// Follows the name. UTF-8 never contains it, so no keyspace's prefix begins with another's.
-const TERMINATOR: u8 = 0xff;
 
 /// The bytes that precede every key of one keyspace.
 #[derive(Clone)]
@@ -21,20 +17,7 @@ pub(super) struct Prefix(Bytes);
 
 impl Prefix {
     pub(super) fn of_name(name: &str) -> Self {
-        Self([MARK, name.as_bytes(), &[TERMINATOR]].concat().into())
-    }
-
-    /// The keyspace whose ranges include the database's key `key`, if any.
-    pub(super) fn of_key(key: &[u8]) -> Option<Self> {
-        let (name, rest) = Self::split(key)?;
-        (!rest.is_empty()).then(|| Self::of_name(name))
-    }
-
-    /// The name at the start of `key`, and the rest.
-    pub(super) fn split(key: &[u8]) -> Option<(&str, &[u8])> {
-        let rest = key.strip_prefix(MARK)?;
-        let len = rest.iter().position(|byte| *byte == TERMINATOR)?;
-        Some((str::from_utf8(&rest[..len]).ok()?, &rest[len + 1..]))
+        Self(prefix_of(name).into())
     }
 
     pub(super) fn name(&self) -> &str {
@@ -47,6 +30,12 @@ impl Prefix {
 
     pub(super) fn key(&self, key: &[u8]) -> Vec<u8> {
         [&self.0, key].concat()
+    }
+
+    /// Like [`key`](Self::key), for a read or a deletion. The empty key stays empty and so is never found, because the bare
+    /// prefix is a plain key.
+    pub(super) fn lookup_key(&self, key: &[u8]) -> Vec<u8> {
+        self.nonempty_key(key).unwrap_or_default()
     }
 
     /// Like [`key`](Self::key), for a put or a watch. No range includes the empty key.
@@ -64,11 +53,6 @@ impl Prefix {
     /// The keys that the keyspace's ranges can return.
     pub(super) fn all(&self) -> Interval {
         self.interval(Interval::of(&..))
-    }
-
-    /// Like [`all`](Self::all), and the prefix itself, which only the database's own methods can write.
-    pub(super) fn all_with_bare_key(&self) -> Interval {
-        Interval::of_prefix(&self.0)
     }
 
     pub(super) fn watch_options(&self, mut options: WatchOptions) -> Result<WatchOptions> {

@@ -51,15 +51,15 @@ impl KeySource for &Snapshot {
         Self: 'a;
 
     fn value_of(&self, key: &[u8]) -> Result<Option<Bytes>> {
-        self.get(key)
+        self.0.get(key)
     }
 
     fn pair_of(&self, key: &[u8]) -> Result<Option<Pair>> {
-        self.get_pair(key)
+        self.0.get_pair(key)
     }
 
     fn has(&self, key: &[u8]) -> Result<bool> {
-        self.contains_key(key)
+        self.0.contains_key(key)
     }
 
     fn pairs_in(&self, span: Span, prefix_len: usize) -> Result<Iter> {
@@ -81,15 +81,15 @@ macro_rules! impl_for_transaction {
             type Iter<'a> = TransactionIter<'a> where Self: 'a;
 
             fn value_of(&self, key: &[u8]) -> Result<Option<Bytes>> {
-                self.get(key)
+                self.value(key)
             }
 
             fn pair_of(&self, key: &[u8]) -> Result<Option<Pair>> {
-                self.get_pair(key)
+                self.pair(key)
             }
 
             fn has(&self, key: &[u8]) -> Result<bool> {
-                self.contains_key(key)
+                self.exists(key)
             }
 
             fn pairs_in(&self, span: Span, prefix_len: usize) -> Result<TransactionIter<'_>> {

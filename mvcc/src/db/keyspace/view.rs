@@ -9,6 +9,7 @@ use super::prefix::Prefix;
 use super::source::{KeySource, Span};
 use crate::db::batch::WriteBatch;
 use crate::db::bounds::{Interval, KeyBounds};
+use crate::db::history::History;
 use crate::db::snapshot::Snapshot;
 use crate::db::transaction::Transaction;
 use crate::db::ttl::Expiry;
@@ -67,18 +68,18 @@ impl<S> KeyspaceView<S> {
 impl<S: KeySource> KeyspaceView<S> {
     /// Returns the value of a key.
     pub fn get(&self, key: impl AsRef<[u8]>) -> Result<Option<Bytes>> {
-        self.source.value_of(&self.prefix.key(key.as_ref()))
+        self.source.value_of(&self.prefix.lookup_key(key.as_ref()))
     }
 
     /// See [`Snapshot::get_pair`] and [`Transaction::get_pair`].
     pub fn get_pair(&self, key: impl AsRef<[u8]>) -> Result<Option<Pair>> {
-        let pair = self.source.pair_of(&self.prefix.key(key.as_ref()))?;
+        let pair = self.source.pair_of(&self.prefix.lookup_key(key.as_ref()))?;
         Ok(pair.map(|pair| pair.without_prefix(self.prefix.len())))
     }
 
     /// Returns whether a key exists.
     pub fn contains_key(&self, key: impl AsRef<[u8]>) -> Result<bool> {
-        self.source.has(&self.prefix.key(key.as_ref()))
+        self.source.has(&self.prefix.lookup_key(key.as_ref()))
     }
 
     /// Iterates over a range of keys. `..` covers the keyspace.
@@ -131,7 +132,9 @@ impl KeyspaceView<&Snapshot> {
         key: impl AsRef<[u8]>,
         read: impl FnOnce(&[u8]) -> T,
     ) -> Result<Option<T>> {
-        self.source.get_with(self.prefix.key(key.as_ref()), read)
+        self.source
+            .0
+            .get_with(&self.prefix.lookup_key(key.as_ref()), read)
     }
 
     /// See [`Snapshot::history`].
@@ -148,7 +151,8 @@ pub(super) fn history(
     snapshot: &Snapshot,
     key: &[u8],
 ) -> Result<impl DoubleEndedIterator<Item = Result<Event>> + use<>> {
-    let (events, len) = (snapshot.history(prefix.key(key)), prefix.len());
+    let events = History::new(snapshot.0.clone(), &prefix.lookup_key(key));
+    let len = prefix.len();
     Ok(events.map(move |event| Ok(event?.without_prefix(len))))
 }
 
@@ -159,12 +163,12 @@ macro_rules! impl_for_transaction {
         impl KeyspaceView<&$($mut)? Transaction<'_>> {
             /// See [`Transaction::ttl`].
             pub fn ttl(&self, key: impl AsRef<[u8]>) -> Result<Option<Duration>> {
-                self.source.ttl(self.prefix.key(key.as_ref()))
+                self.source.ttl_of(&self.prefix.lookup_key(key.as_ref()))
             }
 
             /// See [`Transaction::deadline`].
             pub fn deadline(&self, key: impl AsRef<[u8]>) -> Result<Option<SystemTime>> {
-                self.source.deadline(self.prefix.key(key.as_ref()))
+                self.source.deadline_of(&self.prefix.lookup_key(key.as_ref()))
             }
 
             /// See [`Transaction::put`].
@@ -202,7 +206,7 @@ macro_rules! impl_for_transaction {
 
             /// Deletes a key. Returns whether it existed.
             pub fn delete(&$($mut)? self, key: impl AsRef<[u8]>) -> Result<bool> {
-                self.source.delete_key(&self.prefix.key(key.as_ref()))
+                self.source.delete_key(&self.prefix.lookup_key(key.as_ref()))
             }
         }
     };
@@ -228,9 +232,7 @@ impl<'db, S: KeySource + Borrow<Transaction<'db>>> KeyspaceView<S> {
 
     /// Deletes all keys. Returns how many existed.
     pub fn clear(&mut self) -> Result<usize> {
-        self.source
-            .borrow()
-            .delete_interval(self.prefix.all_with_bare_key())
+        self.source.borrow().delete_interval(self.prefix.all())
     }
 
     /// Deletes the pair with the lowest key, and returns it.
@@ -251,7 +253,7 @@ impl KeyspaceView<&mut WriteBatch> {
     /// See [`WriteBatch::put`].
     pub fn put(&mut self, key: impl AsRef<[u8]>, value: impl AsRef<[u8]>) -> Result<()> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.source.put(key, value)
+        self.source.writes.put(&key, value.as_ref(), Expiry::Never)
     }
 
     /// See [`WriteBatch::put_with_ttl`].
@@ -262,7 +264,9 @@ impl KeyspaceView<&mut WriteBatch> {
         ttl: Duration,
     ) -> Result<()> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.source.put_with_ttl(key, value, ttl)
+        self.source
+            .writes
+            .put(&key, value.as_ref(), Expiry::after(ttl)?)
     }
 
     /// See [`WriteBatch::put_with_deadline`].
@@ -273,11 +277,15 @@ impl KeyspaceView<&mut WriteBatch> {
         deadline: SystemTime,
     ) -> Result<()> {
         let key = self.prefix.nonempty_key(key.as_ref())?;
-        self.source.put_with_deadline(key, value, deadline)
+        self.source
+            .writes
+            .put(&key, value.as_ref(), Expiry::at(deadline)?)
     }
 
     /// See [`WriteBatch::delete`].
     pub fn delete(&mut self, key: impl AsRef<[u8]>) {
-        self.source.delete(self.prefix.key(key.as_ref()));
+        self.source
+            .writes
+            .delete(&self.prefix.lookup_key(key.as_ref()));
     }
 }

@@ -33,7 +33,7 @@ fn keyspaces_do_not_see_each_other() {
         spaces.each_ref().map(|space| space.len().unwrap()),
         [2, 1, 0, 3]
     );
-    assert_eq!(db.len().unwrap(), 7);
+    assert_eq!(db.len().unwrap(), 1);
 }
 
 #[test]

@@ -536,7 +536,7 @@ fn dropping_a_keyspace_deletes_its_overdue_keys() {
     let cost = cost_of(|| existed = db.drop_keyspace("sessions").unwrap());
     assert!(!existed && cost.allocations < 5000, "{cost:?}");
     let stored = db.snapshot_at(db.revision()).unwrap();
-    assert!(!stored.contains_key(sessions.key("ada")).unwrap());
+    assert!(!sessions.in_snapshot(&stored).contains_key("ada").unwrap());
 }
 
 #[test]

@@ -135,8 +135,7 @@ fn views_match_separate_maps() {
             }
             assert_eq!(snapshot.keyspaces().unwrap(), names(&before));
             assert_eq!(db.keyspaces().unwrap(), names(&models));
-            let inside: usize = models.iter().map(Model::len).sum();
-            assert_eq!(db.len().unwrap(), inside + outside.len());
+            assert_eq!(db.len().unwrap(), outside.len());
         }
     }
 }
@@ -146,12 +145,10 @@ fn the_list_omits_expired_keys_and_keys_that_only_resemble_a_keyspace() {
     let fixture = Fixture::new(ENGINES[0]);
     let db = fixture.open();
     let foreign = [&b"\xffksbare\xff"[..], b"\xffks\xc3\xffkey", b"\xffksopen"];
-    for key in foreign
-        .into_iter()
-        .chain([&b"\xffksreal\xff"[..], b"\xffksreal\xffkey"])
-    {
+    for key in foreign.into_iter().chain([&b"\xffksreal\xff"[..]]) {
         db.put(key, "").unwrap();
     }
+    db.keyspace("real").put("key", "").unwrap();
     let sessions = db.keyspace("sessions");
     sessions
         .put_with_ttl("ada", "", Duration::from_secs(1))
@@ -168,7 +165,7 @@ fn the_list_omits_expired_keys_and_keys_that_only_resemble_a_keyspace() {
 
     db.run_maintenance().unwrap();
     assert!(db.drop_keyspace("real").unwrap() && !db.drop_keyspace("real").unwrap());
-    assert_eq!(db.len().unwrap(), foreign.len());
+    assert_eq!(db.len().unwrap(), foreign.len() + 1);
 }
 
 #[test]
@@ -184,10 +181,11 @@ fn released_databases_list_their_keyspaces() {
             db.keyspaces().unwrap(),
             ["gr\u{f6}\u{df}e", "user", "users"]
         );
-        let rest = db.len().unwrap() - db.keyspace("user").len().unwrap();
+        let rest = || [db.len().unwrap(), db.keyspace("users").len().unwrap()];
+        let before = rest();
         assert!(db.drop_keyspace("user").unwrap());
         assert_eq!(db.keyspaces().unwrap(), ["gr\u{f6}\u{df}e", "users"]);
-        assert_eq!(db.len().unwrap(), rest, "{name}");
+        assert_eq!(rest(), before, "{name}");
     }
 }
 
@@ -273,7 +271,7 @@ fn a_drop_frees_a_full_disk() {
             db.compact(db.revision()).unwrap();
             db.reclaim().unwrap();
         }
-        assert!(db.is_empty().unwrap());
+        assert!(db.keyspaces().unwrap().is_empty());
     }
 }
 

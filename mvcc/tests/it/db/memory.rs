@@ -83,7 +83,8 @@ fn replaced_values_take_neither_memory_nor_disk_space() {
     tx.commit().unwrap();
     db.write(batch).unwrap();
     let db = fixture.crashed().open();
-    assert_eq!(db.len().unwrap(), 1 + 2 * 4003);
+    let len = db.len().unwrap() + db.keyspace("a").len().unwrap();
+    assert_eq!(len, 1 + 2 * 4003);
     let list: Vec<_> = (0..4000_u32).flat_map(u32::to_be_bytes).collect();
     assert_eq!(db.get("list/0").unwrap().unwrap(), list);
     assert_eq!(db.keyspace("a").get("list/0").unwrap().unwrap(), list);

@@ -62,7 +62,16 @@ fn bounds(rng: &mut Rng) -> Bounds {
     (bound(), bound())
 }
 
+/// The state also has the keys of keyspaces, in their stored form.
+fn is_plain(key: &[u8]) -> bool {
+    !key.starts_with(b"\xffks")
+}
+
 fn select(state: &State, wanted: impl Fn(&Bytes) -> bool) -> Vec<(Bytes, Bytes)> {
+    select_stored(state, |key| is_plain(key) && wanted(key))
+}
+
+fn select_stored(state: &State, wanted: impl Fn(&Bytes) -> bool) -> Vec<(Bytes, Bytes)> {
     let pairs = state.iter().filter(|(key, _)| wanted(key));
     pairs
         .map(|(key, (value, _))| (key.clone(), value.clone()))
@@ -102,7 +111,11 @@ impl Draft {
     }
 
     fn delete(&mut self, doomed: impl Fn(&Bytes) -> bool) -> usize {
-        let keys = select(&self.state, doomed);
+        self.delete_stored(|key| is_plain(key) && doomed(key))
+    }
+
+    fn delete_stored(&mut self, doomed: impl Fn(&Bytes) -> bool) -> usize {
+        let keys = select_stored(&self.state, doomed);
         for (key, _) in &keys {
             self.state.remove(key);
             self.written.insert(key.clone());
@@ -186,6 +199,7 @@ impl Model {
         if self.log.len() > logged {
             self.states.push(draft.state);
         }
+        self.log.retain(|change| is_plain(&change.1));
     }
 
     /// Deletes overdue keys in one revision, by deadline.
@@ -302,12 +316,12 @@ fn single_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
     }
 }
 
-/// A batch, or a removal from the whole database or from one keyspace.
+/// A batch, or a removal from the plain keys or from one keyspace.
 fn collection_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
     let space = db.keyspace(["a", "ab"][rng.usize(..2)]);
     let (prefix, state) = (space.key(""), draft.state.clone());
     let all = select(&state, |_| true);
-    let inside = select(&state, |key| key.starts_with(&prefix));
+    let inside = select_stored(&state, |key| key.starts_with(&prefix));
     let strip = |(key, value): &(Bytes, Bytes)| (key.slice(prefix.len()..), value.clone());
     assert_eq!(db.len().unwrap(), all.len());
     assert_eq!(db.last().unwrap().as_ref(), all.last());
@@ -322,31 +336,36 @@ fn collection_operation(db: &Db, rng: &mut Rng, draft: &mut Draft) {
     match rng.u8(..8) {
         0 => {
             assert_eq!(db.pop_first().unwrap().as_ref(), all.first());
-            draft.delete(|key| *key == all[0].0);
+            draft.delete(|key| all.first().is_some_and(|first| first.0 == key));
         }
         1 => {
             assert_eq!(space.pop_first().unwrap(), inside.first().map(strip));
-            draft.delete(|key| inside.first().is_some_and(|first| first.0 == key));
+            draft.delete_stored(|key| inside.first().is_some_and(|first| first.0 == key));
         }
         2 => assert_eq!(db.retain(keep).unwrap(), draft.delete(is_dropped)),
         3 => {
-            let expected = draft.delete(|key| key.starts_with(&prefix) && is_dropped(key));
+            let expected = draft.delete_stored(|key| key.starts_with(&prefix) && is_dropped(key));
             assert_eq!(space.retain(keep).unwrap(), expected);
         }
         _ => {
             let mut batch = WriteBatch::new();
             for _ in 0..rng.usize(..12) {
                 let (key, value) = (key(rng), value(rng));
-                let key = if rng.bool() {
+                let (is_inside, is_deletion) = (rng.bool(), rng.u8(..4) == 0);
+                match (is_inside, is_deletion) {
+                    (true, true) => space.in_batch(&mut batch).delete(&key),
+                    (true, false) => space.in_batch(&mut batch).put(&key, &value).unwrap(),
+                    (false, true) => batch.delete(&key),
+                    (false, false) => batch.put(&key, &value).unwrap(),
+                }
+                let key = if is_inside {
                     space.key(key).into()
                 } else {
                     key
                 };
-                if rng.u8(..4) == 0 {
-                    batch.delete(&key);
-                    draft.delete(|other| *other == key);
+                if is_deletion {
+                    draft.delete_stored(|other| *other == key);
                 } else {
-                    batch.put(&key, &value).unwrap();
                     draft.put(key, value, None);
                 }
             }

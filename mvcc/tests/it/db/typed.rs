@@ -176,7 +176,9 @@ fn the_stored_format_is_version_1() {
     let typed = db.keyspace("a").typed::<(String, i16), u32>();
     typed.put(("x\0", -2), &7).unwrap();
     let key = b"\xffksa\xff\x81\x42\x31\x21u32\0x\x01\x01\0\x7f\xfe";
-    assert_eq!(db.get(key).unwrap().unwrap(), [0, 0, 0, 7][..]);
+    let (found, value) = typed.untyped().first().unwrap().unwrap();
+    assert_eq!(typed.untyped().key(found), key);
+    assert_eq!(value, [0, 0, 0, 7][..]);
 
     let space = db.keyspace("b");
     let wide = space
