@@ -52,7 +52,10 @@ fn save(core: &Core, current: &mut Option<Current>) -> io::Result<u64> {
     let (revision, compacted) = (writer.revision, writer.compacted);
     let finished = core.compactor.finished();
     let is_compacting = state.role == Role::Store && compactor.has_started();
-    if is_compacting || !Arc::ptr_eq(writer.index.pager(), &pager) {
+    if is_compacting
+        || writer.index.has_abandoned_writes
+        || !Arc::ptr_eq(writer.index.pager(), &pager)
+    {
         return Err(io::ErrorKind::Interrupted.into());
     }
     if state.role == Role::Store {
@@ -85,6 +88,9 @@ fn save(core: &Core, current: &mut Option<Current>) -> io::Result<u64> {
 
     // This waits for any transaction whose changes were read.
     let mut writer = core.writer.lock();
+    if writer.index.has_abandoned_writes {
+        return Err(io::ErrorKind::Interrupted.into());
+    }
     let seen = writer.revision;
     writer.index.repin();
     core.publish(&mut writer, 0);

@@ -72,6 +72,8 @@ pub(crate) struct Index {
     counts: Arc<CountCache>,
     usage: Usage,
     pub garbage: Garbage,
+    /// A dropped transaction has left writes after the newest revision, so the live counts are not that revision's.
+    pub has_abandoned_writes: bool,
 }
 
 /// The index as it was when the view was taken.
@@ -80,6 +82,7 @@ pub(crate) struct IndexView {
     tree: Tree<Slot>,
     side: Option<Tree<Slot>>,
     counts: Arc<CountCache>,
+    pub has_abandoned_writes: bool,
 }
 
 /// A write as the `key` bucket has it.
@@ -146,6 +149,7 @@ impl Index {
             usage: Usage::new(pager.budget().is_some() && root.is_some()),
             side: None,
             garbage: Garbage::default(),
+            has_abandoned_writes: false,
             tree: Tree::new(pager.ledger().pin(pager), root),
             counts: Arc::default(),
         }
@@ -161,6 +165,7 @@ impl Index {
             tree: self.tree.clone(),
             side: self.side.clone(),
             counts: Arc::clone(&self.counts),
+            has_abandoned_writes: self.has_abandoned_writes,
         }
     }
 

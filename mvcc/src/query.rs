@@ -52,7 +52,7 @@ impl Query<'_> {
             rows: self.rows,
             options,
             at,
-            is_current: at == self.revision,
+            is_current: at == self.revision && !self.index.has_abandoned_writes,
         };
         selection.run(each)
     }

@@ -244,6 +244,24 @@ impl Store {
         WriteTxn::begin(self.core())
     }
 
+    /// Runs `change` in a write transaction, and [ends](WriteTxn::end) it if that returns `Ok`. An error after the first change
+    /// fails the store, as dropping a [`WriteTxn`] does.
+    ///
+    /// ```
+    /// # use std::sync::Arc;
+    /// # use varve_backend::MemoryEngine;
+    /// # let store = varve_mvcc::Store::open_engine(Arc::new(MemoryEngine::new()))?;
+    /// store.write_with(|txn| txn.put("color".into(), "red".into(), 0))?;
+    /// assert_eq!(store.revision(), 2);
+    /// # Ok::<(), varve_mvcc::Error>(())
+    /// ```
+    pub fn write_with<T>(&self, change: impl FnOnce(&mut WriteTxn<'_>) -> Result<T>) -> Result<T> {
+        let mut txn = self.write();
+        let output = change(&mut txn)?;
+        txn.end();
+        Ok(output)
+    }
+
     /// Hashes the history up to `revision` (0 for the current one), like etcd's `HashKV`. Returns
     /// the cached hash if a compaction at that revision recorded one.
     ///
@@ -472,8 +490,8 @@ impl Store {
         })
     }
 
-    /// Returns the error that made this store fail, if any: a failed commit, or corruption found by
-    /// a read or background task.
+    /// Returns the error that made this store fail, if any: a failed commit, corruption found by
+    /// a read or background task, or a [`WriteTxn`] that was dropped after a change.
     ///
     /// A failed store serves reads where possible, commits nothing, and should be closed. Use
     /// [`BackendOptions::on_failure`] to be notified immediately.

@@ -7,11 +7,11 @@
 //! # Failure model
 //!
 //! There is no rollback, as in etcd: whoever writes checks first (leases, revisions) and then writes. A
-//! transaction that is dropped ends with what it did so far.
+//! transaction that is dropped after a change fails the store before it releases its locks, so no commit includes it.
 
 use bytes::Bytes;
 use parking_lot::MutexGuard;
-use varve_backend::{Bucket, Guard, Run, Stamp};
+use varve_backend::{Bucket, ErrorKind, Guard, Run, Stamp};
 
 use crate::compact::compactor::Job;
 use crate::compare::Comparison;
@@ -48,9 +48,10 @@ const RUN_ROWS: usize = 4096;
 
 /// The exclusive writer of a store. Its changes share one revision and become visible together when it ends.
 ///
-/// **There is no rollback.** Dropping a `WriteTxn`, including through `?` or a panic, publishes and commits the
-/// changes made so far. Check all preconditions before the first write, or use [`Transaction`](crate::Transaction),
-/// which rolls back.
+/// Only [`end`](Self::end) and its variants keep the changes. Dropping a transaction that has any, including through `?` or a
+/// panic, [fails the store](crate::Store::failure), because it cannot roll back. Reopening then finds what a crash before that
+/// transaction would have left. To continue after an error, check all preconditions before the first write, or use
+/// [`Transaction`](crate::Transaction), which rolls back.
 ///
 /// On a closed or failed store, puts, deletes, lease grants and revocations, and compactions return
 /// [`Error::Backend`] and change nothing.
@@ -69,6 +70,7 @@ const RUN_ROWS: usize = 4096;
 /// # Ok::<(), varve_mvcc::Error>(())
 /// ```
 #[derive(Debug)]
+#[must_use = "only `end` keeps a transaction's changes"]
 pub struct WriteTxn<'a> {
     core: &'a Core,
     // Dropped before the writer's lock, which was taken first.
@@ -398,10 +400,24 @@ impl<'a> WriteTxn<'a> {
     pub fn end_durable(self) -> Result<i64> {
         self.end_with(Durability::Immediate)
     }
+
+    /// The backend's open batch already has some of the changes, so it must never commit.
+    #[cold]
+    fn abandon(&mut self) {
+        self.writer.index.has_abandoned_writes = true;
+        let cause = "a write transaction was dropped after a change, without a call of `end`; reopen the store to continue \
+                     without that transaction";
+        self.core
+            .backend
+            .report_failure(&ErrorKind::Engine(cause.into()).into());
+    }
 }
 
 impl Drop for WriteTxn<'_> {
     fn drop(&mut self) {
-        self.finish();
+        match &self.guard {
+            Some(guard) if self.written > 0 || guard.has_writes() => self.abandon(),
+            _ => _ = self.finish(),
+        }
     }
 }

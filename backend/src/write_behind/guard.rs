@@ -62,6 +62,11 @@ impl<'a> Guard<'a> {
         }
     }
 
+    /// Whether this guard has written anything.
+    pub fn has_writes(&self) -> bool {
+        self.dirty
+    }
+
     fn count(&mut self, bytes: usize) {
         self.dirty = true;
         self.writer.ops += 1;

@@ -53,7 +53,9 @@ fn remove_stale_attachments(core: &Core) -> Result<()> {
         Ok(stale)
     })?;
     for attached in stale {
-        WriteTxn::begin(core).detach_stale(&attached)?;
+        let mut txn = WriteTxn::begin(core);
+        txn.detach_stale(&attached)?;
+        txn.end();
     }
     let (finished, mut writer) = (core.compactor.finished(), core.writer.lock());
     // Only those tombstones are left to remove. The caller repairs an unreadable index.

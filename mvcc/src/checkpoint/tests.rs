@@ -91,15 +91,15 @@ fn write(store: &Store, rng: &mut Rng) {
     }
     txn.end();
     match rng.u8(..30) {
-        0 => drop(store.write().lease_revoke(rng.i64(1..4))),
-        1 => drop(store.write().delete_prefix(format!("kk/0{}", rng.u8(..10)))),
+        0 => drop(store.write_with(|txn| txn.lease_revoke(rng.i64(1..4)))),
+        1 => drop(store.write_with(|txn| txn.delete_prefix(format!("kk/0{}", rng.u8(..10))))),
         _ => {}
     }
 }
 
 fn compact(store: &Store, at: i64) {
     // It may be compacted already.
-    drop(store.write().compact(at));
+    drop(store.write_with(|txn| txn.compact(at)));
     store.core().release_compaction();
     while store.step_compaction().unwrap() {}
 }
@@ -168,8 +168,10 @@ fn run(role: Role, seed: u64) -> [usize; 3] {
     for _ in 0..160 {
         match rng.u8(..32) {
             0..16 => write(&store, rng),
-            16 if role != Role::Store => drop(store.write().compact_lazily(store.revision())),
-            16..19 => drop(store.write().compact(store.revision() - rng.i64(0..8))),
+            16 if role != Role::Store => {
+                drop(store.write_with(|txn| txn.compact_lazily(store.revision())))
+            }
+            16..19 => drop(store.write_with(|txn| txn.compact(store.revision() - rng.i64(0..8)))),
             19..25 => (0..rng.u8(..6)).for_each(|_| _ = store.step_compaction().unwrap()),
             25..27 => must_have_checkpoint |= checkpoint(&store) && role != Role::Store,
             27..29 => store.backend().force_commit().unwrap(),
@@ -272,7 +274,9 @@ fn a_checkpoint_is_not_used_for_a_copy_that_differs_in_one_key() {
             let disk = original.crash_image(CrashRule::KeepAll, 0);
             let store = open(&disk, role);
             for name in [name, "z"] {
-                store.write().put(name.into(), "".into(), 0).unwrap();
+                store
+                    .write_with(|txn| txn.put(name.into(), "".into(), 0))
+                    .unwrap();
             }
             assert!(checkpoint(&store));
             disk
@@ -321,8 +325,10 @@ fn an_old_file_is_not_used_after_a_compaction_that_did_not_know_it() {
         disk.remove_file("/db.index".as_ref()).unwrap();
         let store = open(&disk, other);
         store.core().checkpoints.give_up();
-        store.write().delete_prefix("kk/").unwrap();
-        store.write().put("z".into(), "".into(), 0).unwrap();
+        store.write_with(|txn| txn.delete_prefix("kk/")).unwrap();
+        store
+            .write_with(|txn| txn.put("z".into(), "".into(), 0))
+            .unwrap();
         compact(&store, store.revision());
         assert!(!has_checkpoint(&with_index(&disk, &index, role)));
     }
@@ -344,10 +350,12 @@ fn open_large(disk: &SimFs, manual: bool) -> Store {
 
 /// Deletes keys that the checkpoint has, and accepts a compaction that removes their tombstones.
 fn accept_compaction(store: &Store, prefix: &'static str) -> i64 {
-    store.write().delete_prefix(prefix).unwrap();
-    store.write().put("z".into(), "".into(), 0).unwrap();
+    store.write_with(|txn| txn.delete_prefix(prefix)).unwrap();
+    store
+        .write_with(|txn| txn.put("z".into(), "".into(), 0))
+        .unwrap();
     let at = store.revision();
-    store.write().compact(at).unwrap();
+    store.write_with(|txn| txn.compact(at)).unwrap();
     at
 }
 
@@ -385,8 +393,7 @@ fn a_store_that_is_mostly_history_keeps_its_checkpoint_during_a_compaction() {
     let store = open_large(&disk, true);
     for _ in 0..200 {
         store
-            .write()
-            .put("kk/".into(), vec![7; 1000].into(), 0)
+            .write_with(|txn| txn.put("kk/".into(), vec![7; 1000].into(), 0))
             .unwrap();
     }
     assert!(checkpoint(&store));
@@ -465,7 +472,9 @@ fn writers_continue_while_checkpoints_are_written() {
 fn a_checkpoint_writes_only_what_has_changed() {
     let (disk, store) = filled(Role::Store, 1);
     let whole = index_of(&disk).len() as u64 - (8 << 10);
-    store.write().put(key(5), "".into(), 0).unwrap();
+    store
+        .write_with(|txn| txn.put(key(5), "".into(), 0))
+        .unwrap();
     let written = save(store.core(), &mut store.core().checkpoints.current.lock());
     assert!(written.unwrap() < whole / 2, "{whole}");
 }
@@ -500,7 +509,9 @@ fn closing_replaces_a_file_that_was_found_corrupt() {
             // Only a checkpoint reads this record.
             file.write_all_at(&[0xff], tree.space.start * 64).unwrap();
             for _ in 0..64 {
-                store.write().put(key(1), "".into(), 0).unwrap();
+                store
+                    .write_with(|txn| txn.put(key(1), "".into(), 0))
+                    .unwrap();
             }
         }
         store.close().unwrap();
@@ -523,7 +534,10 @@ fn a_range_deletion_continues_after_an_unreadable_leaf() {
     disk.spoil("/db.index".as_ref(), middle as u64 / 64 * 64)
         .unwrap();
     let pager = Arc::clone(store.core().writer.lock().index.pager());
-    assert_eq!(store.write().delete_prefix("k").unwrap(), 1500);
+    assert_eq!(
+        store.write_with(|txn| txn.delete_prefix("k")).unwrap(),
+        1500
+    );
     assert!(pager.is_broken());
     assert_eq!(row_count(&store), 3000);
     assert_matches_rows(&store);
@@ -553,11 +567,11 @@ fn a_received_snapshot_gets_a_new_file() {
 fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
     let disk = SimFs::new();
     let store = open(&disk, Role::Store);
-    store.write().lease_grant(3, 1000).unwrap();
-    store.write().put(key(1), "".into(), 3).unwrap();
+    store.write_with(|txn| txn.lease_grant(3, 1000)).unwrap();
     store
-        .write()
-        .delete_raw(crate::schema::LEASE, crate::schema::lease_key(3));
+        .write_with(|txn| txn.put(key(1), "".into(), 3))
+        .unwrap();
+    store.write_with(|txn| txn.delete_raw(crate::schema::LEASE, crate::schema::lease_key(3)));
     store.close().unwrap();
     drop(store);
 
@@ -579,7 +593,9 @@ fn a_failed_checkpoint_is_reported_until_one_succeeds() {
         keeper::attempt(store.core(), &mut store.core().checkpoints.current.lock());
         store.index_write_error()
     };
-    store.write().put(key(5), "".into(), 0).unwrap();
+    store
+        .write_with(|txn| txn.put(key(5), "".into(), 0))
+        .unwrap();
     store.backend().force_commit().unwrap();
     disk.fail_at(disk.op_count(), varve_vfs::Fault::Enospc);
     assert!(attempt().is_some() && store.failure().is_none());

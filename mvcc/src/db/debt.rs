@@ -56,6 +56,7 @@ impl Shared {
             self.schedule_compaction(store, self.retention_target(store))?;
             let mut txn = store.write();
             self.retention.lock().save(&mut txn);
+            txn.end();
         }
         while !store.compaction_done(store.core().compactor.target()) {
             store.step_compaction()?;
@@ -68,7 +69,7 @@ impl Shared {
         if let Some(target) = target.filter(|target| *target > store.compact_revision().max(1)) {
             // On a full disk, a compaction can proceed in small steps only if the engine has its revision.
             store.backend().force_commit()?;
-            store.write().compact_lazily(target)?;
+            store.write_with(|txn| txn.compact_lazily(target))?;
             self.maintenance.notify();
         }
         Ok(())

@@ -52,7 +52,9 @@ impl Session {
     pub(super) fn begin(&self, store: &Store, has_log: bool) -> Result<Lineage> {
         let base_revision = store.revision();
         if has_log && base_revision == 1 && stored_id(store)?.is_none() {
-            store_id(&mut store.write(), random_id());
+            let mut txn = store.write();
+            store_id(&mut txn, random_id());
+            txn.end();
         }
         let (session, parent) = (random_id(), stored_id(store)?);
         if has_log || parent.is_some() {

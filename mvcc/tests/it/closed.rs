@@ -16,7 +16,7 @@ fn writes_are_rejected_after_close_or_failure() {
     for shut_down in shutdowns {
         let store = open();
         put(&store, "a", "1");
-        store.write().lease_grant(1, 60).unwrap();
+        store.write_with(|txn| txn.lease_grant(1, 60)).unwrap();
         shut_down(&store);
         let mut txn = store.write();
         for result in [
@@ -44,7 +44,7 @@ fn puts_that_race_with_close_are_durable_or_rejected() {
         let mut accepted = 1;
         std::thread::scope(|scope| {
             scope.spawn(|| store.close().unwrap());
-            while let Ok(revision) = store.write().put("k".into(), "v".into(), 0) {
+            while let Ok(revision) = store.write_with(|txn| txn.put("k".into(), "v".into(), 0)) {
                 accepted = revision.main;
             }
         });
@@ -57,7 +57,9 @@ fn second_close_reports_lost_raw_writes() {
     let store = open();
     store.close().unwrap();
     store.close().unwrap();
-    store.write().put_raw(schema::META, "k".into(), "v".into());
+    let mut txn = store.write();
+    txn.put_raw(schema::META, "k".into(), "v".into());
+    txn.end();
     assert!(matches!(store.close(), Err(Error::Backend(e)) if e.is_closed()));
 }
 

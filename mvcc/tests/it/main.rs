@@ -12,6 +12,7 @@ mod compaction_waits;
 mod crash;
 mod damage;
 mod db;
+mod dropped;
 mod embedding;
 mod etcd_model;
 mod golden;

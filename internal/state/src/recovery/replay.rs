@@ -228,8 +228,10 @@ mod tests {
     #[test]
     fn a_checkpoint_of_0_4_matches_at_a_revision_that_recreates_every_key() {
         let store = Store::open_engine(Arc::new(MemoryEngine::new())).unwrap();
-        store.write().put("a".into(), "v".into(), 0).unwrap();
-        store.write().compact(2).unwrap();
+        store
+            .write_with(|txn| txn.put("a".into(), "v".into(), 0))
+            .unwrap();
+        store.write_with(|txn| txn.compact(2)).unwrap();
         let mut txn = store.write();
         txn.delete_range(&"a".into(), &"z".into()).unwrap();
         txn.put("a".into(), "v".into(), 0).unwrap();

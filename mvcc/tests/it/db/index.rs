@@ -329,9 +329,13 @@ fn the_index_is_rebuilt_after_another_program_has_written() {
     let backend = Backend::open(Arc::new(engine.unwrap()), BackendOptions::default());
     let store =
         varve_mvcc::Store::open(backend.unwrap(), varve_mvcc::StoreOptions::default()).unwrap();
-    store.write().delete(key(KEYS - 1)).unwrap();
-    store.write().put(key(0), "old".into(), 0).unwrap();
-    store.write().compact(store.revision()).unwrap();
+    store.write_with(|txn| txn.delete(key(KEYS - 1))).unwrap();
+    store
+        .write_with(|txn| txn.put(key(0), "old".into(), 0))
+        .unwrap();
+    store
+        .write_with(|txn| txn.compact(store.revision()))
+        .unwrap();
     while !store.compaction_done(store.revision()) {
         store.step_compaction().unwrap();
     }

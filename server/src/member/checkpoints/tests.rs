@@ -18,7 +18,7 @@ fn a_canceled_checkpoint_releases_renewals() {
     };
     let store = Store::open(backend, options).unwrap();
     store.lessor().promote(Duration::ZERO);
-    store.write().lease_grant(1, 3600).unwrap();
+    store.write_with(|txn| txn.lease_grant(1, 3600)).unwrap();
     clock.advance_ms(600_000);
 
     let checkpoints = Checkpoints::default();

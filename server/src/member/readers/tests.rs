@@ -54,8 +54,10 @@ fn a_reader_that_costs_little_continues_near_and_above_the_quota() {
 #[test]
 fn an_archive_gets_the_hash_of_0_4_at_a_revision_that_recreates_every_key() {
     let store = Store::open_engine(Arc::new(MemoryEngine::new())).unwrap();
-    store.write().put("a".into(), "v".into(), 0).unwrap();
-    store.write().compact(2).unwrap();
+    store
+        .write_with(|txn| txn.put("a".into(), "v".into(), 0))
+        .unwrap();
+    store.write_with(|txn| txn.compact(2)).unwrap();
     let mut txn = store.write();
     txn.delete_range(&"a".into(), &"z".into()).unwrap();
     txn.put("a".into(), "v".into(), 0).unwrap();
@@ -67,7 +69,9 @@ fn an_archive_gets_the_hash_of_0_4_at_a_revision_that_recreates_every_key() {
 #[test]
 fn a_revocation_ends_a_running_hash() {
     let store = Store::open_engine(Arc::new(MemoryEngine::new())).unwrap();
-    store.write().put("key".into(), "value".into(), 0).unwrap();
+    store
+        .write_with(|txn| txn.put("key".into(), "value".into(), 0))
+        .unwrap();
     let readers = Readers::new(store.backend(), EngineKind::Btree, None);
     let hashed = readers
         .hold("test", store.read())
