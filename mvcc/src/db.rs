@@ -26,6 +26,7 @@ mod batch;
 mod bounds;
 mod commit;
 mod debt;
+mod erase;
 mod expiry;
 mod fence;
 mod files;

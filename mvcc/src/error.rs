@@ -97,6 +97,8 @@ pub enum Error {
     ZeroTtl,
     /// [`Db::erase`](crate::Db::erase) has left data that an open reader may need.
     ErasureBlocked,
+    /// [`Db::erase`](crate::Db::erase) has erased the compacted data, but the history has other deleted or overwritten data.
+    HistoryKept,
     /// The database is open in this process or another one, and one of the two is not read-only.
     #[non_exhaustive]
     Locked {
@@ -217,6 +219,9 @@ impl fmt::Display for Error {
             Self::ErasureBlocked => f.write_str(
                 "failed to erase all deleted data: a snapshot, an iterator, a transaction, a backup or another process \
                  still reads it",
+            ),
+            Self::HistoryKept => f.write_str(
+                "failed to erase all deleted data: the history still has some; to discard all history, call `erase_history`",
             ),
             Self::ReadOnly => f.write_str("the database is read-only"),
             Self::ZeroTtl => f.write_str("failed to set the TTL: it must be greater than zero"),

@@ -169,7 +169,7 @@ impl Shared {
         self.expose(store, &Applied { revision, sync_to })
     }
 
-    fn write(
+    pub(super) fn write(
         &self,
         txn: &mut WriteTxn<'_>,
         operations: impl IntoIterator<Item = log::Operation>,

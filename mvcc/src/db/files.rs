@@ -1,18 +1,12 @@
 //! The methods of `Db` that concern its files: verification, backups and disk space.
 
-use std::time::{Duration, Instant};
-
-use varve_backend::{Erasure, ErrorKind, ScrubPosition};
+use varve_backend::{Erasure, ScrubPosition};
 
 use super::handle::Db;
 use super::shared::Shared;
 use crate::checkpoint::erase::erase_index;
 use crate::error::{Error, Result};
 use crate::hash::hash_snapshot;
-
-/// How long [`Db::erase`] waits for readers at least.
-const READER_WAIT: Duration = Duration::from_secs(2);
-const READER_POLL: Duration = Duration::from_millis(50);
 
 /// Closing waits for one step of a verification at most.
 const SCRUB_BYTES: u64 = 4 << 20;
@@ -78,7 +72,7 @@ impl Db {
     /// Waits for the last [compaction](Self::compact), and returns free space to the file system. Returns the number
     /// of bytes freed. Reads and writes continue meanwhile.
     ///
-    /// It also does the work of [`erase`](Self::erase), but succeeds even if that is incomplete, or if the engine cannot
+    /// It also [erases](Self::erase) the compacted data, but succeeds even if that is incomplete, or if the engine cannot
     /// erase. An idle database returns free space by itself, and erases nothing.
     ///
     /// ```
@@ -94,49 +88,8 @@ impl Db {
         Ok(self.reclaim_and_erase()?.0)
     }
 
-    /// Like [`reclaim`](Self::reclaim), and succeeds only if no file of the database has a compacted key or value any more.
-    ///
-    /// It reads the whole key index, rewrites all files of an LSM database, and waits for another thread's transaction.
-    /// These are still in the history, and so stay:
-    ///
-    /// - A key, but not its value, that was deleted at exactly the compaction's revision. Make one more write, and compact
-    ///   at its revision.
-    /// - Overdue keys that had not expired by that revision. Call [`run_maintenance`](Self::run_maintenance) before that write.
-    ///
-    /// # Errors
-    /// The database stays usable after each of these:
-    ///
-    /// - [`Error::ErasureBlocked`] if a reader stays open for a few seconds during the call.
-    /// - A [shortage](Error::is_shortage) if there is no space to rewrite a file.
-    /// - [`Unsupported`](ErrorKind::Unsupported) if a custom engine lacks [`Engine::erase`](varve_backend::Engine::erase).
-    ///
-    /// ```
-    /// # let dir = tempfile::tempdir().unwrap();
-    /// let db = varve_mvcc::Db::open(dir.path())?;
-    /// db.put("password", "hunter2")?;
-    /// db.delete("password")?;
-    /// db.compact(db.put("erased", "")?)?;
-    /// db.erase()?;
-    /// # Ok::<(), varve_mvcc::Error>(())
-    /// ```
-    pub fn erase(&self) -> Result<()> {
-        let start = Instant::now();
-        loop {
-            match self.reclaim_and_erase()?.1? {
-                Erasure::Complete => return Ok(()),
-                // In a small B+tree, a pass waits only briefly.
-                Erasure::Pinned if start.elapsed() < READER_WAIT => std::thread::sleep(READER_POLL),
-                Erasure::Pinned => return Err(Error::ErasureBlocked),
-                _ => {
-                    let what = "erasing deleted data";
-                    return Err(Error::Backend(ErrorKind::Unsupported { what }.into()));
-                }
-            }
-        }
-    }
-
     /// Returns the bytes freed, and the result of erasing, whose only error is a shortage.
-    fn reclaim_and_erase(&self) -> Result<(u64, Result<Erasure>)> {
+    pub(super) fn reclaim_and_erase(&self) -> Result<(u64, Result<Erasure>)> {
         let shared = self.after_batches();
         shared.check_writable()?;
         self.try_commit_to_engine()?;

@@ -93,7 +93,7 @@ impl Shared {
     }
 
     /// Deletes the keys whose deadlines have passed.
-    fn expire(&self) -> Result<()> {
+    pub(super) fn expire(&self) -> Result<()> {
         let now_ms = self.clock.now_ms();
         if self
             .deadlines

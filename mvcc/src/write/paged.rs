@@ -22,7 +22,7 @@ pub(crate) type LeaseChanges = Vec<(Attachment<Bytes>, bool)>;
 impl WriteTxn<'_> {
     /// Puts a validated pair with its lease, or deletes the key.
     ///
-    /// The transaction must not have written the key. It must [apply](Self::apply_leases) the `changes` before it ends.
+    /// The transaction must not have written the key with a lease. It must [apply](Self::apply_leases) the `changes` before it ends.
     pub(crate) fn write_paged(
         &mut self,
         key: Bytes,

@@ -24,11 +24,6 @@ fn files_with_mark(disk: &SimFs, path: &Path) -> Vec<PathBuf> {
     Vec::from_iter(has_mark.then(|| path.to_owned()))
 }
 
-fn erase(db: &Db) -> varve_mvcc::Result<()> {
-    db.compact(db.put("erased", "")?)?;
-    db.erase()
-}
-
 /// Searches what is durable and what is not, while the database is open.
 #[track_caller]
 fn assert_erased(fixture: &Fixture) {
@@ -86,9 +81,10 @@ fn no_file_keeps_a_compacted_key_or_value() {
 
                 let db = open().unwrap();
                 db.put("erased", MARK).unwrap();
+                db.put("erased", "").unwrap();
                 db.delete(MARK).unwrap();
                 delete_marked(&db, users, step);
-                erase(&db).unwrap();
+                db.erase_history().unwrap();
                 assert_erased(&fixture);
                 assert_others_remain(&db, users, step);
                 assert_others_remain(&fixture.crashed().open(), users, step);
@@ -97,6 +93,74 @@ fn no_file_keeps_a_compacted_key_or_value() {
             }
         }
     }
+}
+
+#[test]
+fn erase_succeeds_only_once_the_history_has_no_obsolete_data() {
+    let removals: [fn(&Db, &Fixture); 5] = [
+        |db, _| _ = db.put("plain", MARK).and(db.put("plain", "")).unwrap(),
+        |db, _| _ = db.put(MARK, MARK).and(db.delete(MARK)).unwrap(),
+        |db, _| {
+            _ = db
+                .keyspace(MARK)
+                .put("k", MARK)
+                .and(db.drop_keyspace(MARK))
+                .unwrap()
+        },
+        |db, fixture| {
+            db.put_with_ttl(MARK, MARK, Duration::from_secs(1)).unwrap();
+            fixture.clock.advance_ms(1000);
+        },
+        |db, _| {
+            db.put(MARK, "").and(db.delete(MARK)).unwrap();
+            db.compact(db.revision()).and(db.put("later", "")).unwrap();
+        },
+    ];
+    for (remove, engine) in removals
+        .iter()
+        .flat_map(|it| ENGINES.map(|engine| (it, engine)))
+    {
+        for is_paging in [false, true] {
+            let fixture = Fixture::new(engine).paging(is_paging);
+            let db = fixture.open();
+            db.put("kept", "1").unwrap();
+            db.erase().unwrap();
+            remove(&db, &fixture);
+            let oldest = db.oldest_revision().unwrap();
+            assert!(matches!(db.erase(), Err(Error::HistoryKept)));
+            assert_eq!(db.oldest_revision().unwrap(), oldest);
+
+            let mut watcher = db.watch_prefix("").unwrap();
+            db.compact(db.revision()).unwrap();
+            db.erase().unwrap();
+            assert_erased(&fixture);
+            assert!(db.keyspaces().unwrap().is_empty());
+            let revision = db.put("new", "").unwrap();
+            assert_eq!(watcher.next().unwrap().unwrap().revision(), revision);
+            db.erase().unwrap();
+            let db = fixture.crashed().open();
+            assert_eq!(
+                (db.revision(), db.get("kept").unwrap()),
+                (revision, Some("1".into()))
+            );
+        }
+    }
+}
+
+#[test]
+fn erase_removes_the_compacted_data_even_if_history_is_kept() {
+    let fixture = Fixture::new(EngineKind::Btree);
+    let db = fixture.open();
+    db.put("key", MARK).unwrap();
+    let kept = db.put("key", "old").unwrap();
+    db.put("key", "new").unwrap();
+    db.compact(kept).unwrap();
+    assert!(matches!(db.erase(), Err(Error::HistoryKept)));
+    assert_erased(&fixture);
+    assert_eq!(
+        db.snapshot_at(kept).unwrap().get("key").unwrap().unwrap(),
+        "old"
+    );
 }
 
 #[test]
@@ -109,7 +173,7 @@ fn a_snapshot_keeps_its_data_until_a_later_reclaim() {
         db.flush().unwrap();
         let snapshot = db.snapshot().unwrap();
         delete_marked(&db, 100, 2);
-        assert!(matches!(erase(&db), Err(Error::ErasureBlocked)));
+        assert!(matches!(db.erase_history(), Err(Error::ErasureBlocked)));
         db.reclaim().unwrap();
         for (key, value) in rows(100, 2) {
             assert_eq!(snapshot.get(key).unwrap().unwrap(), value);
@@ -130,7 +194,7 @@ fn unused_indexes_and_hints_are_erased() {
             durable::write_file(&fixture.disk, &path, MARK.as_bytes(), 0o600).unwrap();
         }
         let db = fixture.open();
-        erase(&db).unwrap();
+        db.erase_history().unwrap();
         assert_erased(&fixture);
     }
 }
@@ -145,7 +209,7 @@ fn an_index_that_the_engine_does_not_open_is_erased() {
     let engine = BtreeEngine::open_with_checksums(fs, path, BtreeOptions::default()).unwrap();
     let db = Db::options().open_engine(Arc::new(engine)).unwrap();
     delete_marked(&db, 3000, 1);
-    erase(&db).unwrap();
+    db.erase_history().unwrap();
     assert_erased(&fixture);
 }
 
@@ -162,7 +226,7 @@ fn a_small_database_waits_for_its_readers_too() {
             std::thread::sleep(Duration::from_millis(200));
             drop(snapshot);
         });
-        erase(&db).unwrap();
+        db.erase_history().unwrap();
     });
     assert_erased(&fixture);
 }
@@ -178,7 +242,7 @@ fn erasing_loses_no_concurrent_write() {
         std::thread::scope(|scope| {
             let writer = scope.spawn(|| keys.clone().try_for_each(|k| db.put(k, "1").map(drop)));
             for _ in 0..10 {
-                erase(&db).unwrap();
+                db.erase_history().unwrap();
             }
             writer.join().unwrap().unwrap();
         });
@@ -200,7 +264,7 @@ fn an_interrupted_erasure_loses_nothing_and_can_be_repeated() {
             let run = base.crashed();
             let db = run.open();
             run.disk.fail_at(run.disk.op_count() + op, Fault::Crash);
-            if erase(&db).is_ok() {
+            if db.erase_history().is_ok() {
                 break;
             }
             assert!(run.disk.is_crashed());
@@ -210,7 +274,7 @@ fn an_interrupted_erasure_loses_nothing_and_can_be_repeated() {
             };
             let db = after.open();
             assert_others_remain(&db, 40, 2);
-            erase(&db).unwrap();
+            db.erase_history().unwrap();
             assert_erased(&after);
         }
     }
@@ -222,7 +286,7 @@ fn a_corrupt_index_is_rebuilt_and_erased() {
     let db = fixture.open();
     load(&db, 100, 2);
     delete_marked(&db, 100, 2);
-    erase(&db).unwrap();
+    db.erase_history().unwrap();
     let path = Path::new(PATH).join("db.index");
     let file = fixture.disk.open(&path, OpenOptions::read_write()).unwrap();
     file.write_all_at(MARK.repeat(20_000).as_bytes(), 0)
@@ -304,10 +368,10 @@ fn a_wrapped_engine_erases_or_says_that_it_cannot() {
         load(&db, 300, 2);
         delete_marked(&db, 300, 2);
         if has_inner {
-            erase(&db).unwrap();
+            db.erase_history().unwrap();
             assert_erased(&fixture);
         } else {
-            let error = erase(&db).unwrap_err().to_string();
+            let error = db.erase_history().unwrap_err().to_string();
             assert_eq!(error, "not supported by this engine: erasing deleted data");
             db.reclaim().unwrap();
         }

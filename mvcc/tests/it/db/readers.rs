@@ -293,7 +293,7 @@ fn the_writer_reports_a_reader_and_regains_its_space() {
 
     reader.close().unwrap();
     assert_eq!(writer.bytes_pinned_by_readers().unwrap(), 0);
-    writer.erase().unwrap();
+    writer.erase_history().unwrap();
     assert!(sizes()[0] < before[0] * 5 / 4, "{before:?}, {:?}", sizes());
 }
 
