@@ -67,7 +67,7 @@ mod write;
 /// How long [`Engine::reclaim`] waits for a reader. It is short, because the caller may hold a snapshot itself.
 const READER_WAIT: Duration = Duration::from_millis(50);
 
-/// A storage engine that uses a single file in bbolt's format.
+/// A storage engine that keeps its data in a single file in bbolt's format.
 #[derive(Debug)]
 pub struct BtreeEngine {
     file: Arc<dyn File>,
@@ -118,7 +118,8 @@ struct Writer {
 }
 
 impl BtreeEngine {
-    /// Opens (or creates) the file at `path`.
+    /// Opens (or creates) the file at `path`. Reads are verified against the [checksums](Checksums) in `<path>.sums`, which an
+    /// existing file gets with its next commit.
     ///
     /// # Errors
     /// [`ErrorKind::Locked`] if another handle has locked the file, [`ErrorKind::Corrupt`] if it is

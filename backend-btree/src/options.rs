@@ -19,8 +19,7 @@ pub enum FreelistType {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Checksums {
-    /// Pages are not verified.
-    #[default]
+    /// Pages are not verified, so a corrupt value can be read as if it were intact. A commit invalidates any stored checksums.
     Off,
     /// For a database whose commits can be replayed from elsewhere. Opening reads all of the checksums. With
     /// [`BtreeOptions::sidecars`], it does not walk the tree, even after a crash.
@@ -28,13 +27,14 @@ pub enum Checksums {
     /// If the file cannot be written, commits still succeed and reads are still verified. It is rewritten as soon as
     /// possible. Until then, reopening computes new checksums and finds no [stamp](varve_backend::Stamp).
     Derived,
-    /// For a database that has no other copy. A commit fails if the file cannot be written.
+    /// The default, for a database that has no other copy. A commit fails if the file cannot be written.
     ///
     /// Each commit also stores a copy of its meta page, without an extra sync. If the newest meta page is corrupt, opening
     /// uses that copy instead of falling back to the previous commit.
     ///
     /// Opening reads little at any size, even after a crash. Checksums are read on first use, and a corrupt one then fails
     /// that read.
+    #[default]
     Required,
 }
 

@@ -16,7 +16,7 @@ use crate::pins::Sharing;
 /// use varve_backend_btree::vfs::RealFs;
 /// use varve_backend_btree::{BtreeEngine, Checksums};
 ///
-/// let db = BtreeEngine::builder().checksums(Checksums::Required).open(RealFs::shared(), path)?;
+/// let db = BtreeEngine::builder().checksums(Checksums::Derived).open(RealFs::shared(), path)?;
 /// assert!(db.check().is_sound());
 /// # Ok::<(), varve_backend::Error>(())
 /// ```
@@ -35,7 +35,7 @@ impl BtreeBuilder {
         Self { options, ..self }
     }
 
-    /// Sets whether pages are verified against the file `<path>.sums`. By default, they are not.
+    /// Sets the role of the file `<path>.sums`. The default is [`Checksums::Required`].
     pub fn checksums(self, checksums: Checksums) -> Self {
         Self { checksums, ..self }
     }
@@ -61,9 +61,19 @@ impl BtreeBuilder {
 }
 
 impl BtreeEngine {
-    /// Starts with the default options, and without checksums.
+    /// Starts with the default options and checksums.
     pub fn builder() -> BtreeBuilder {
         BtreeBuilder::default()
+    }
+
+    /// Like [`open`](Self::open), with [`Checksums::Off`]. It suits a temporary file, or a snapshot that has a digest of its own.
+    pub fn open_unverified(
+        fs: DynFs,
+        path: impl AsRef<Path>,
+        options: BtreeOptions,
+    ) -> Result<Self> {
+        let builder = Self::builder().checksums(Checksums::Off);
+        builder.options(options).open(fs, path)
     }
 
     /// Like [`open`](Self::open), with [`Checksums::Derived`].
@@ -76,13 +86,13 @@ impl BtreeEngine {
         builder.options(options).open(fs, path)
     }
 
-    /// Like [`open`](Self::open), with [`Checksums::Required`] and [row locators](BtreeBuilder::row_locators).
+    /// Like [`open`](Self::open), with [row locators](BtreeBuilder::row_locators).
     pub fn open_standalone(
         fs: DynFs,
         path: impl AsRef<Path>,
         options: BtreeOptions,
     ) -> Result<Self> {
-        let builder = Self::builder().checksums(Checksums::Required);
-        builder.row_locators(true).options(options).open(fs, path)
+        let builder = Self::builder().row_locators(true);
+        builder.options(options).open(fs, path)
     }
 }

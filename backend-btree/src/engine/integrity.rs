@@ -13,7 +13,7 @@ use crate::options::{BtreeOptions, Checksums};
 use crate::page::{Pages, corrupt};
 
 impl BtreeEngine {
-    /// Why [`open_with_checksums`](Self::open_with_checksums) could not use `<path>.sums`, although the database was
+    /// Why opening could not use `<path>.sums`, although the database was
     /// last written with checksums. Pages that were corrupt by then cannot be detected.
     pub fn checksum_file_error(&self) -> Option<&Error> {
         self.checksum_file_error.as_ref()

@@ -84,7 +84,8 @@ fn a_large_free_tail_is_truncated_in_steps_that_an_idle_backend_completes() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     let len = |path: &Path| std::fs::metadata(path).unwrap().len();
-    let engine = Arc::new(BtreeEngine::open(real(), &path, BtreeOptions::default()).unwrap());
+    let engine =
+        Arc::new(BtreeEngine::open_unverified(real(), &path, BtreeOptions::default()).unwrap());
     let (mut fill, mut clear) = (Batch::new(), Batch::new());
     let value = Bytes::from(vec![7; 1 << 20]);
     (0..100).for_each(|n| fill.put(KEY, revision(n), value.clone()));

@@ -1,7 +1,9 @@
 //! The checksums in `db.sums`: no flipped bit is served, and no intact file is reported as corrupt.
-use varve_backend::{Engine, Result, ScrubPosition};
-use varve_backend_btree::BtreeEngine;
-use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs};
+use std::path::Path;
+
+use varve_backend::{Batch, Bucket, Engine, Result, ScrubPosition};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, RealFs, SimFs};
 
 use crate::common::{KEY, Numbers, content, revision, revisions, small_pages};
 
@@ -27,6 +29,51 @@ fn scrub(db: &BtreeEngine) -> Result<()> {
         position = db.scrub(from, 2048)?;
     }
     Ok(())
+}
+
+#[test]
+fn the_default_constructors_serve_no_flipped_bit() {
+    let constructors: [fn(&Path) -> Result<BtreeEngine>; 3] = [
+        |path| BtreeEngine::open_file(path),
+        |path| BtreeEngine::open(RealFs::shared(), path, small_pages()),
+        |path| BtreeEngine::builder().open(RealFs::shared(), path),
+    ];
+    for (open, has_old_file) in constructors.iter().flat_map(|it| [(it, false), (it, true)]) {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("db");
+        let mut batch = Batch::new();
+        batch.put(KEY, "ada".into(), "balance=1000".into());
+        if has_old_file {
+            let old = BtreeEngine::open_unverified(RealFs::shared(), &path, small_pages());
+            old.unwrap().commit(&batch).unwrap();
+            let options = BtreeOptions {
+                read_only: true,
+                ..small_pages()
+            };
+            let reader = BtreeEngine::open(RealFs::shared(), &path, options).unwrap();
+            assert!(
+                reader
+                    .snapshot()
+                    .unwrap()
+                    .get(KEY, b"ada")
+                    .unwrap()
+                    .is_some()
+            );
+            drop(reader);
+            assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 1);
+            batch = Batch::new();
+            batch.put(Bucket::new("other"), "k".into(), "v".into());
+        }
+        open(&path).unwrap().commit(&batch).unwrap();
+
+        let mut bytes = std::fs::read(&path).unwrap();
+        while let Some(at) = bytes.windows(12).position(|it| it == b"balance=1000") {
+            bytes[at + 8] ^= 8;
+        }
+        std::fs::write(&path, bytes).unwrap();
+        let read = open(&path).and_then(|db| db.snapshot()?.get(KEY, b"ada"));
+        assert!(read.unwrap_err().is_corruption());
+    }
 }
 
 #[test]
@@ -115,7 +162,7 @@ fn corruption_is_neither_exported_nor_rewritten_with_a_new_checksum() {
 #[test]
 fn a_file_that_was_changed_without_checksums_gets_new_ones() {
     let fs = sample();
-    let other_program = BtreeEngine::open(fs.shared(), DB, small_pages()).unwrap();
+    let other_program = BtreeEngine::open_unverified(fs.shared(), DB, small_pages()).unwrap();
     for n in 0..3 {
         other_program
             .commit(&revisions(n * 30, n * 30 + 30, 20))
@@ -221,13 +268,13 @@ fn computing_checksums_adds_no_pass_over_the_file() {
     };
     let (dir, fs) = (tempfile::tempdir().unwrap(), varve_vfs::RealFs::shared);
     let path = dir.path().join("db");
-    let db = BtreeEngine::open(fs(), &path, options()).unwrap();
+    let db = BtreeEngine::open_unverified(fs(), &path, options()).unwrap();
     db.commit(&revisions(0, 5000, 60)).unwrap();
     db.commit(&revisions(0, 500, 61)).unwrap();
     drop(db);
 
     let before = read_bytes();
-    let db = BtreeEngine::open(fs(), &path, options()).unwrap();
+    let db = BtreeEngine::open_unverified(fs(), &path, options()).unwrap();
     let one_pass = read_bytes() - before;
     let in_use = db.sizes().in_use_bytes;
     drop(db);

@@ -20,5 +20,5 @@ pub(crate) fn small_pages() -> BtreeOptions {
 }
 
 pub(crate) fn open(fs: &DynFs, path: &Path, options: BtreeOptions) -> BtreeEngine {
-    BtreeEngine::open(Arc::clone(fs), path, options).unwrap()
+    BtreeEngine::open_unverified(Arc::clone(fs), path, options).unwrap()
 }

@@ -50,7 +50,7 @@ fn the_engine_conforms_on_a_mapped_file() {
 #[test]
 fn a_closed_engine_says_so() {
     let fs = SimFs::new().shared();
-    let db = BtreeEngine::open(fs, "/db", small_pages()).unwrap();
+    let db = BtreeEngine::open_unverified(fs, "/db", small_pages()).unwrap();
     db.close().unwrap();
     let error = db.commit(&revisions(0, 1, 1)).unwrap_err();
     assert!(matches!(error.kind(), ErrorKind::Closed), "{error}");

@@ -175,7 +175,7 @@ fn commits_keep_nested_buckets_and_refuse_to_overwrite_them() {
 
 /// Everything a reader may do with a file must end, with an error somewhere.
 fn refused_everywhere(fs: &DynFs, expected: &str) {
-    let error = BtreeEngine::open(fs.clone(), "/db", small_pages()).err();
+    let error = BtreeEngine::open_unverified(fs.clone(), "/db", small_pages()).err();
     let read_only = BtreeOptions {
         read_only: true,
         ..small_pages()

@@ -57,7 +57,7 @@ fn expected() -> Vec<Content> {
 /// Runs the workload as far as it gets; returns how many commits were acknowledged and whether
 /// everything went well.
 fn work(fs: &SimFs, options: &BtreeOptions) -> (usize, bool, Option<BtreeEngine>) {
-    let Ok(db) = BtreeEngine::open(fs.shared(), DB, options.clone()) else {
+    let Ok(db) = BtreeEngine::open_unverified(fs.shared(), DB, options.clone()) else {
         return (0, false, None);
     };
     let mut acknowledged = 0;
@@ -82,7 +82,7 @@ fn work(fs: &SimFs, options: &BtreeOptions) -> (usize, bool, Option<BtreeEngine>
 /// Opens what is on the disk, which must be whole and one of the two commits around the crash, and
 /// writes to it.
 fn verify(fs: &SimFs, options: &BtreeOptions, states: &[Content], acknowledged: usize, what: &str) {
-    let db = BtreeEngine::open(fs.shared(), DB, options.clone())
+    let db = BtreeEngine::open_unverified(fs.shared(), DB, options.clone())
         .unwrap_or_else(|e| panic!("{what}: does not open: {e}"));
     let report = db.check();
     assert!(report.is_sound(), "{what}: {:?}", report.errors);
@@ -204,7 +204,7 @@ fn a_commit_that_lacks_space_can_be_retried_and_survives_a_crash_at_any_operatio
     let (states, batches) = (states(batches()), batches());
     for op in 0.. {
         let fs = SimFs::new();
-        let db = BtreeEngine::open(fs.shared(), DB, options.clone()).unwrap();
+        let db = BtreeEngine::open_unverified(fs.shared(), DB, options.clone()).unwrap();
         db.commit(&batches[0]).unwrap();
         fs.limit_space(Some(fs.used_bytes() + 4096));
         fs.fail_at(fs.op_count() + op, Fault::Crash);

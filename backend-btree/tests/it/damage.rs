@@ -45,7 +45,7 @@ fn write(bytes: &[u8]) -> DynFs {
 /// Opens, checks, reads everything, commits, reclaims; whatever fails must fail with an error.
 fn exercise(bytes: &[u8]) -> Result<(), varve_backend::Error> {
     let fs = write(bytes);
-    let db = match BtreeEngine::open(fs.clone(), DB, small_pages()) {
+    let db = match BtreeEngine::open_unverified(fs.clone(), DB, small_pages()) {
         Ok(db) => db,
         Err(error) => {
             assert_eq!(
@@ -172,7 +172,7 @@ fn a_second_opener_is_told_that_the_file_is_locked() {
     let path = dir.path().join("db");
     let fs = crate::common::real();
     let first = open(&fs, &path, small_pages());
-    let error = BtreeEngine::open(fs.clone(), &path, small_pages()).unwrap_err();
+    let error = BtreeEngine::open_unverified(fs.clone(), &path, small_pages()).unwrap_err();
     assert!(matches!(error.kind(), ErrorKind::Locked { .. }), "{error}");
     drop(first);
     open(&fs, &path, small_pages());
@@ -195,7 +195,7 @@ fn a_read_only_engine_reads_and_refuses_to_write() {
         "{error}"
     );
     drop(db);
-    let missing = BtreeEngine::open(fs.clone(), "/none", options).unwrap_err();
+    let missing = BtreeEngine::open_unverified(fs.clone(), "/none", options).unwrap_err();
     assert!(missing.is_io());
     assert!(!fs.exists(Path::new("/none")).unwrap());
 }

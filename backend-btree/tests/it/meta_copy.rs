@@ -167,7 +167,7 @@ fn a_copy_from_a_newer_version_of_the_file_is_not_written() {
 #[test]
 fn the_first_commit_to_a_file_without_tokens_has_a_copy() {
     let fs = SimFs::new();
-    let plain = BtreeEngine::open(fs.shared(), "/db", small_pages()).unwrap();
+    let plain = BtreeEngine::open_unverified(fs.shared(), "/db", small_pages()).unwrap();
     plain.commit(&revisions(0, 10, 60)).unwrap();
     drop(plain);
     let db = open(&fs).unwrap();

@@ -147,11 +147,11 @@ fn a_failed_write_during_reclaim_loses_nothing() {
 #[test]
 fn a_commit_skips_repacking_if_only_its_batch_fits() {
     let fs = SimFs::new();
-    let db = BtreeEngine::open(fs.shared(), "/db", manual(small_pages())).unwrap();
+    let db = BtreeEngine::open_unverified(fs.shared(), "/db", manual(small_pages())).unwrap();
     Rows::new(&db, KEY, 30..31, 24_000).thin_out(&db, 40);
     drop(db);
     let fs = full_copy(&fs, 0);
-    let db = BtreeEngine::open(fs.shared(), "/db", small_pages()).unwrap();
+    let db = BtreeEngine::open_unverified(fs.shared(), "/db", small_pages()).unwrap();
     let mut batch = Batch::new();
     batch.put(META, "k".into(), "v".into());
     (0..3).for_each(|_| db.commit(&batch).unwrap());

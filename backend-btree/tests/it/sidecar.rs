@@ -113,7 +113,7 @@ fn without_a_sidecar_the_walk_finds_the_damage() {
     closed(&fs);
     damage_a_leaf(&fs, DB.as_ref());
     fs.remove_file(SIDE.as_ref()).unwrap();
-    let error = BtreeEngine::open(fs, DB, with_sidecar()).unwrap_err();
+    let error = BtreeEngine::open_unverified(fs, DB, with_sidecar()).unwrap_err();
     assert!(error.is_corruption());
 }
 
@@ -193,7 +193,7 @@ fn a_sidecar_damaged_at_any_byte_or_cut_anywhere_is_ignored() {
     damage_a_leaf(&fs, DB.as_ref());
     let good = fs.read(SIDE.as_ref()).unwrap();
     // An open that believes what it reads succeeds; one that walks finds the damaged leaf.
-    let believed = || match BtreeEngine::open(Arc::clone(&fs), DB, with_sidecar()) {
+    let believed = || match BtreeEngine::open_unverified(Arc::clone(&fs), DB, with_sidecar()) {
         Ok(db) => {
             assert_eq!(free_bytes(&db), free);
             true
@@ -228,7 +228,7 @@ fn after_a_crash_at_any_operation_the_free_list_is_true() {
     closed(&base.shared());
     let work = |fs: &SimFs| {
         let shared = fs.shared();
-        let Ok(db) = BtreeEngine::open(shared, DB, with_sidecar()) else {
+        let Ok(db) = BtreeEngine::open_unverified(shared, DB, with_sidecar()) else {
             return;
         };
         for n in 0..3 {
@@ -283,7 +283,7 @@ fn a_real_file_that_anybody_wrote_to_is_walked() {
     damage_a_leaf(&real(), &dir.path().join("copy"));
     std::fs::rename(dir.path().join("copy"), &path).unwrap();
     assert!(side.exists());
-    let error = BtreeEngine::open(real(), &path, with_sidecar()).unwrap_err();
+    let error = BtreeEngine::open_unverified(real(), &path, with_sidecar()).unwrap_err();
     assert!(error.is_corruption());
 }
 
@@ -298,7 +298,7 @@ fn a_real_file_written_to_in_place_is_walked() {
     std::thread::sleep(std::time::Duration::from_millis(20));
     damage_a_leaf(&real(), &path);
     assert!(dir.path().join("db.freelist").exists());
-    let error = BtreeEngine::open(real(), &path, with_sidecar()).unwrap_err();
+    let error = BtreeEngine::open_unverified(real(), &path, with_sidecar()).unwrap_err();
     assert!(error.is_corruption());
 }
 

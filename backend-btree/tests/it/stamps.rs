@@ -70,7 +70,7 @@ fn the_stamp_is_atomic_with_its_commit() {
 fn the_stamp_is_absent_after_another_program_has_written() {
     let fs = sample();
     assert_eq!(stored(&fs), Some(stamp(3)));
-    BtreeEngine::open(fs.shared(), "/db", small_pages())
+    BtreeEngine::open_unverified(fs.shared(), "/db", small_pages())
         .unwrap()
         .commit(&stamped(4))
         .unwrap();

@@ -37,7 +37,7 @@ fn expected(last: u64) -> Vec<u64> {
 }
 
 fn run(fs: &SimFs) -> Option<u64> {
-    let engine = BtreeEngine::open(fs.shared(), "/db", small_pages()).ok()?;
+    let engine = BtreeEngine::open_unverified(fs.shared(), "/db", small_pages()).ok()?;
     let options = BackendOptions {
         batch_limit: 16,
         ..BackendOptions::manual()
@@ -59,7 +59,8 @@ fn a_power_cut_leaves_a_prefix_of_the_guards() {
             for seed in 0..3 {
                 let image = fs.crash_image(rule, seed);
                 let what = format!("operation {op}, {rule:?}, seed {seed}");
-                let db = BtreeEngine::open(image.shared(), "/db", small_pages()).unwrap();
+                let db =
+                    BtreeEngine::open_unverified(image.shared(), "/db", small_pages()).unwrap();
                 let snapshot = db.snapshot().unwrap();
                 let noted = snapshot.get(META, b"consistent_index").unwrap();
                 let last = noted.map_or(0, |v| u64::from_be_bytes(v[..].try_into().unwrap()));

@@ -82,7 +82,7 @@ fuzz_target!(|data: &[u8]| {
         initial_map_bytes: 0,
         ..BtreeOptions::default()
     };
-    let Ok(engine) = BtreeEngine::open(fs, path, options) else {
+    let Ok(engine) = BtreeEngine::open_unverified(fs, path, options) else {
         return;
     };
     let sound = engine.check().is_sound();

@@ -377,7 +377,7 @@ pub fn check_received(fs: &DynFs, path: &Path) -> Result<(), String> {
         ..BtreeOptions::default()
     };
     let damaged = |error| format!("the received database is corrupt: {error}");
-    let engine = BtreeEngine::open(fs.clone(), path, options).map_err(damaged)?;
+    let engine = BtreeEngine::open_unverified(fs.clone(), path, options).map_err(damaged)?;
     match engine.check().errors.into_iter().next() {
         Some(error) => Err(damaged(error)),
         None => Ok(()),

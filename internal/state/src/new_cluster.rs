@@ -396,7 +396,7 @@ fn adopt(
         mmap: changes.map_bytes > 0,
         ..BtreeOptions::default()
     };
-    let engine = BtreeEngine::open(fs.clone(), path, options)?;
+    let engine = BtreeEngine::open_unverified(fs.clone(), path, options)?;
     replace_membership(&engine, initial, changes)?;
     // A snapshot has the free and thin pages of its source, which would count against the new cluster's quota.
     if engine.reclaimable_bytes()

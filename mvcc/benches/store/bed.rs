@@ -40,7 +40,7 @@ pub(crate) fn manual() -> StoreOptions {
 
 /// A store over a B+tree file.
 pub(crate) fn on_disk(path: &Path, options: StoreOptions) -> Store {
-    let engine = BtreeEngine::open(RealFs::shared(), path, BtreeOptions::default());
+    let engine = BtreeEngine::open_unverified(RealFs::shared(), path, BtreeOptions::default());
     on(Arc::new(engine.expect("a database")), options)
 }
 

@@ -298,7 +298,7 @@ fn a_store_uses_checkpoints_on_an_engine_without_stamps() {
             sidecars: true,
             ..BtreeOptions::default()
         };
-        let engine = Arc::new(BtreeEngine::open(disk.shared(), "/db", btree).unwrap());
+        let engine = Arc::new(BtreeEngine::open_unverified(disk.shared(), "/db", btree).unwrap());
         let backend = Backend::open(engine, BackendOptions::manual()).unwrap();
         Store::open_as(backend, options(), Role::Store).unwrap()
     };

@@ -8,7 +8,8 @@ use varve_vfs::SimFs;
 use crate::support::{compact, compact_fully, open_on, put};
 
 fn open() -> Store {
-    let engine = BtreeEngine::open(SimFs::new().shared(), "/db", BtreeOptions::default());
+    let engine =
+        BtreeEngine::open_unverified(SimFs::new().shared(), "/db", BtreeOptions::default());
     let options = StoreOptions {
         manual: true,
         ..StoreOptions::default()

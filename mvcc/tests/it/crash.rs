@@ -24,7 +24,8 @@ fn open(fs: &SimFs) -> Result<Store, varve_mvcc::Error> {
         mmap: false,
         ..BtreeOptions::default()
     };
-    let engine: Arc<dyn Engine> = Arc::new(BtreeEngine::open(fs.shared(), "/db", options)?);
+    let engine: Arc<dyn Engine> =
+        Arc::new(BtreeEngine::open_unverified(fs.shared(), "/db", options)?);
     let backend = Backend::open(engine, BackendOptions::manual())?;
     Store::open(backend, manual_options())
 }

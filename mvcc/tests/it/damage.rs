@@ -33,7 +33,7 @@ impl Bed {
             page_size: 512,
             ..BtreeOptions::default()
         };
-        let engine = BtreeEngine::open(fs.clone(), DB, engine).unwrap();
+        let engine = BtreeEngine::open_unverified(fs.clone(), DB, engine).unwrap();
         let told = Arc::new(Mutex::new(Vec::new()));
         let ear = Arc::clone(&told);
         let backend = BackendOptions {

@@ -31,7 +31,7 @@ fn databases(archive: &Path, suffix: &str, into: &Path) -> Vec<(String, PathBuf)
 
 fn open(path: &Path) -> (Store, Arc<dyn Engine>) {
     let fs = Arc::new(RealFs);
-    let engine = BtreeEngine::open(fs, path, BtreeOptions::default()).unwrap();
+    let engine = BtreeEngine::open_unverified(fs, path, BtreeOptions::default()).unwrap();
     let engine: Arc<dyn Engine> = Arc::new(engine);
     (open_on(Arc::clone(&engine), manual_options()), engine)
 }

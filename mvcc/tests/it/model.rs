@@ -211,7 +211,7 @@ impl Bed for OnDisk {
             mmap: false,
             ..BtreeOptions::default()
         };
-        let engine = BtreeEngine::open(self.fs.shared(), "/db", options).unwrap();
+        let engine = BtreeEngine::open_unverified(self.fs.shared(), "/db", options).unwrap();
         open_on(Arc::new(engine), manual_options())
     }
     fn crash(&mut self) {

@@ -242,7 +242,7 @@ fn a_failure_of_the_old_engine_is_forgotten() {
         mmap: false,
         ..BtreeOptions::default()
     };
-    let engine = BtreeEngine::open(fs.shared(), "/db", options).unwrap();
+    let engine = BtreeEngine::open_unverified(fs.shared(), "/db", options).unwrap();
     let store = open_on(Arc::new(engine), manual_options());
     fs.fail_at(fs.op_count(), varve_vfs::Fault::Eio);
     put(&store, "a", "1");
@@ -278,7 +278,8 @@ fn an_export_is_the_store_at_one_raft_index() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("db");
     std::fs::write(&path, &image).unwrap();
-    let engine = BtreeEngine::open(RealFs::shared(), path, BtreeOptions::default()).unwrap();
+    let engine =
+        BtreeEngine::open_unverified(RealFs::shared(), path, BtreeOptions::default()).unwrap();
     let other = open();
     other.restore(Arc::new(engine)).unwrap();
     assert_eq!((other.revision(), other.compact_revision()), (50, 30));

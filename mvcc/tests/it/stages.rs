@@ -162,7 +162,7 @@ fn cold_store() -> Store {
         varve_vfs::SimFs::new().shared(),
         varve_backend_btree::BtreeOptions::default(),
     );
-    let engine = varve_backend_btree::BtreeEngine::open(fs, "/db", options).unwrap();
+    let engine = varve_backend_btree::BtreeEngine::open_unverified(fs, "/db", options).unwrap();
     open_on(Arc::new(engine), manual_options())
 }
 

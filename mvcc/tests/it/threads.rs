@@ -184,7 +184,7 @@ fn a_store_writes_checkpoints_while_it_is_used() {
         sidecars: true,
         ..Default::default()
     };
-    let engine = varve_backend_btree::BtreeEngine::open(disk.shared(), "/db", options);
+    let engine = varve_backend_btree::BtreeEngine::open_unverified(disk.shared(), "/db", options);
     let engine = Arc::new(engine.unwrap());
     let open = || {
         let backend = Backend::open(Arc::clone(&engine) as _, BackendOptions::default()).unwrap();

@@ -76,7 +76,8 @@ fn create_member(files: &Files, config: &Config, db: &Path) -> Result<(), StartE
             mmap: false,
             ..BtreeOptions::default()
         };
-        let engine: Arc<dyn Engine> = Arc::new(BtreeEngine::open(fs.clone(), file, options)?);
+        let engine: Arc<dyn Engine> =
+            Arc::new(BtreeEngine::open_unverified(fs.clone(), file, options)?);
         Db::copy_for_server(db, &engine)?;
         drop(engine);
         if wanted.kind == EngineKind::Btree {

@@ -151,7 +151,8 @@ fn backup_with(bucket: varve_backend::Bucket, key: &'static str) -> tempfile::Te
     let path = scratch.path().join("backup");
     let saved = fs::read(&path).unwrap();
     fs::write(&path, &saved[..saved.len() - 32]).unwrap();
-    let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+    let engine =
+        BtreeEngine::open_unverified(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
     let mut batch = Batch::new();
     batch.put(schema::CLUSTER, "clusterVersion".into(), "3.5.0".into());
     batch.put(bucket, key.into(), vec![0x0f].into());

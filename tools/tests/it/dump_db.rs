@@ -106,7 +106,8 @@ fn the_key_index_is_verified_against_the_rows() {
 fn a_database_of_ours_is_hashed_as_the_store_hashes_it() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("db");
-    let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+    let engine =
+        BtreeEngine::open_unverified(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
     let backend = Backend::open(Arc::new(engine), BackendOptions::default()).unwrap();
     let options = StoreOptions {
         manual: true,
@@ -181,7 +182,8 @@ fn a_database_of_ours_is_hashed_as_the_store_hashes_it() {
 fn revisions_that_recreate_keys_are_hashed_as_the_store_hashes_them() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("db");
-    let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+    let engine =
+        BtreeEngine::open_unverified(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
     let backend = Backend::open(Arc::new(engine), BackendOptions::default()).unwrap();
     let options = StoreOptions {
         manual: true,
@@ -291,7 +293,7 @@ fn batch(revisions: std::ops::RangeInclusive<i64>) -> Batch {
 /// A database with rows 1 to `rows`.
 fn sound(path: &Path, rows: i64) {
     let options = BtreeOptions::default();
-    let engine = BtreeEngine::open(RealFs::shared(), path, options).unwrap();
+    let engine = BtreeEngine::open_unverified(RealFs::shared(), path, options).unwrap();
     engine.commit(&batch(1..=rows)).unwrap();
     engine.commit(&batch(rows..=rows)).unwrap();
 }
@@ -519,7 +521,7 @@ fn a_database_is_read_while_another_process_locks_and_writes_it() {
     let scratch = tempfile::tempdir().unwrap();
     let path = scratch.path().join("db");
     let options = BtreeOptions::default();
-    let engine = BtreeEngine::open(RealFs::shared(), &path, options).unwrap();
+    let engine = BtreeEngine::open_unverified(RealFs::shared(), &path, options).unwrap();
     engine.commit(&batch(1..=1000)).unwrap();
     let (stop, written) = (AtomicBool::new(false), AtomicI64::new(1000));
     let runs = AtomicI64::new(0);

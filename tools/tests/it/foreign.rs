@@ -132,7 +132,8 @@ fn a_file_with_any_sign_of_etcd_is_still_called_corrupt() {
     ] {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("db");
-        let engine = BtreeEngine::open(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
+        let engine =
+            BtreeEngine::open_unverified(RealFs::shared(), &path, BtreeOptions::default()).unwrap();
         let mut batch = Batch::default();
         for main in [2, 4] {
             batch.put(schema::KEY, key(main), vec![0xff; 20].into());

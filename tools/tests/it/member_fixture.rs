@@ -84,7 +84,14 @@ impl Member {
         let snap = data_dir.join("member/snap");
         std::fs::create_dir_all(&snap).unwrap();
         let engine: Arc<dyn Engine> = match kind {
-            Kind::Btree => Arc::new(BtreeEngine::open_file(snap.join("db")).unwrap()),
+            Kind::Btree => Arc::new(
+                BtreeEngine::open_unverified(
+                    RealFs::shared(),
+                    snap.join("db"),
+                    BtreeOptions::default(),
+                )
+                .unwrap(),
+            ),
             Kind::Lsm => {
                 let options = LsmOptions {
                     segment_bytes: 16 << 10,
@@ -228,7 +235,7 @@ pub(crate) fn snapshot_content(path: &Path) -> Content {
         lock_wait: std::time::Duration::from_mins(1),
         ..BtreeOptions::default()
     };
-    content(&BtreeEngine::open(RealFs::shared(), path, options).unwrap())
+    content(&BtreeEngine::open_unverified(RealFs::shared(), path, options).unwrap())
 }
 
 pub(crate) fn live_keys(content: &Content) -> BTreeMap<Bytes, KeyValue> {

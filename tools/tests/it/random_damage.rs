@@ -101,7 +101,7 @@ fn sound_db() -> &'static [u8] {
             page_size: 512,
             ..BtreeOptions::default()
         };
-        let engine = BtreeEngine::open(RealFs::shared(), &path, options).unwrap();
+        let engine = BtreeEngine::open_unverified(RealFs::shared(), &path, options).unwrap();
         let mut batch = Batch::new();
         for revision in 1..=40_i64 {
             let key = varve_mvcc::RowKey::put(varve_mvcc::Revision::new(revision, 0)).encode();

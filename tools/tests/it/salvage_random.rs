@@ -37,7 +37,7 @@ fn assert_usable(path: &Path) {
         lock_wait: std::time::Duration::from_mins(1),
         ..BtreeOptions::default()
     };
-    let engine = BtreeEngine::open(RealFs::shared(), path, options).unwrap();
+    let engine = BtreeEngine::open_unverified(RealFs::shared(), path, options).unwrap();
     assert!(engine.check().is_sound());
     let store = Store::open_engine(Arc::new(engine)).unwrap();
     let mut txn = store.write();

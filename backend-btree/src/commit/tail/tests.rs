@@ -96,7 +96,8 @@ fn image(db: &BtreeEngine) -> Vec<u8> {
 /// every commit; returns how many leaves were made of a tail and of what was left, and how often puts were
 /// not listed.
 fn both(options: &BtreeOptions, steps: &[Step]) -> [u64; 3] {
-    let open = || BtreeEngine::open(SimFs::new().shared(), "/db", options.clone()).unwrap();
+    let open =
+        || BtreeEngine::open_unverified(SimFs::new().shared(), "/db", options.clone()).unwrap();
     let (direct, lists) = (open(), open());
     let mut next = 1;
     NOTED.set([0; 3]);

@@ -220,7 +220,7 @@ impl<'a> Copier<'a> {
             ..BtreeOptions::default()
         };
         let fs = ReadOnlyFs::new(self.fs.clone()).with_open_file(self.path, self.live.clone());
-        let tree = BtreeEngine::open(fs.shared(), self.path, options)?.btree_snapshot();
+        let tree = BtreeEngine::open_unverified(fs.shared(), self.path, options)?.btree_snapshot();
         let scheduled = tree.get(schema::META, schema::META_SCHEDULED_COMPACT.as_bytes())?;
         let finished = tree.get(schema::META, schema::META_FINISHED_COMPACT.as_bytes())?;
         // Both start with a big-endian revision.

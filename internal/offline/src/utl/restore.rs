@@ -68,7 +68,7 @@ fn check_version(database: &Path) -> Result<()> {
         read_only: true,
         ..BtreeOptions::default()
     };
-    let version = BtreeEngine::open(owner::preserving_fs(), database, options)
+    let version = BtreeEngine::open_unverified(owner::preserving_fs(), database, options)
         .and_then(|engine| engine.snapshot()?.get(schema::CLUSTER, b"clusterVersion"))
         .context("failed to read the cluster version")?;
     if let Some(version) = version {

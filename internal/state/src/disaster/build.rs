@@ -195,7 +195,8 @@ impl Chosen<'_> {
     fn roll_forward(&self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Filled, Failure> {
         let (request, base) = (self.survey.request, self.base().database.as_ref());
         let base = base.expect("the method needs a database");
-        let engine = BtreeEngine::open(request.fs.clone(), path, BtreeOptions::default())?;
+        let engine =
+            BtreeEngine::open_unverified(request.fs.clone(), path, BtreeOptions::default())?;
         copy(&*base.engine.snapshot()?, &engine, progress)?;
         engine.close()?;
         drop(engine);

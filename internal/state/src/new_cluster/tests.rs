@@ -6,7 +6,7 @@ use super::*;
 fn disk() -> SimFs {
     let fs = SimFs::new();
     let shared = fs.shared();
-    let engine = BtreeEngine::open(shared, "/backup", BtreeOptions::default()).unwrap();
+    let engine = BtreeEngine::open_unverified(shared, "/backup", BtreeOptions::default()).unwrap();
     let mut batch = Batch::new();
     for bucket in schema::ALL_BUCKETS {
         batch.create_bucket(bucket);
@@ -58,7 +58,8 @@ fn check_member(fs: &SimFs, wal_dir: &str, what: &str) {
     let found = (log.node_id, log.last_index(), log.snapshot_index);
     assert_eq!(found, (identity.own_id, 2, 2), "{what}");
     assert_eq!(log.conf_state, identity.conf_state(), "{what}");
-    let database = BtreeEngine::open(fs.shared(), snap.join("db"), BtreeOptions::default());
+    let database =
+        BtreeEngine::open_unverified(fs.shared(), snap.join("db"), BtreeOptions::default());
     let database = database.unwrap_or_else(|e| panic!("{what}: {e}"));
     assert!(database.check().is_sound(), "{what}");
     let snapshot = database.snapshot().unwrap();
@@ -250,7 +251,7 @@ fn a_restore_defragments_a_thin_snapshot() {
         move_pages_per_commit: 0,
         ..BtreeOptions::default()
     };
-    let backup = BtreeEngine::open(fs.shared(), "/backup", options).unwrap();
+    let backup = BtreeEngine::open_unverified(fs.shared(), "/backup", options).unwrap();
     let row = |main| RowKey::put(Revision::new(main, 0)).encode();
     let (mut puts, mut deletes) = (Batch::new(), Batch::new());
     for main in 10..2010 {
@@ -265,7 +266,8 @@ fn a_restore_defragments_a_thin_snapshot() {
     restore(&fs, None).unwrap();
 
     let fs = fs.crash_image(CrashRule::LoseUnsynced, 0);
-    let restored = BtreeEngine::open(fs.shared(), "/data/member/snap/db", BtreeOptions::default());
+    let restored =
+        BtreeEngine::open_unverified(fs.shared(), "/data/member/snap/db", BtreeOptions::default());
     let restored = restored.unwrap();
     assert!(restored.check().is_sound());
     let snapshot = restored.snapshot().unwrap();

@@ -73,7 +73,8 @@ pub(super) fn open_backend(fs: &DynFs, path: &Path) -> Result<Backend, Error> {
         sidecars: false,
         ..BtreeOptions::default()
     };
-    let engine: Arc<dyn Engine> = Arc::new(BtreeEngine::open(fs.clone(), path, options)?);
+    let engine: Arc<dyn Engine> =
+        Arc::new(BtreeEngine::open_unverified(fs.clone(), path, options)?);
     let options = BackendOptions {
         batch_bytes: BATCH_BYTES,
         batch_limit: 2048,

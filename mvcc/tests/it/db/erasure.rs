@@ -357,7 +357,7 @@ fn a_wrapped_engine_erases_or_says_that_it_cannot() {
         durable::create_dir_all(&*fs, PATH.as_ref(), 0o700).unwrap();
         let engine: Arc<dyn Engine> = match kind {
             EngineKind::Btree => {
-                Arc::new(BtreeEngine::open(fs, path, BtreeOptions::default()).unwrap())
+                Arc::new(BtreeEngine::open_unverified(fs, path, BtreeOptions::default()).unwrap())
             }
             _ => Arc::new(LsmEngine::open(fs, path, LsmOptions::default()).unwrap()),
         };

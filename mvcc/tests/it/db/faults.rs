@@ -341,7 +341,11 @@ fn open_on_engine(fixture: &Fixture) -> Result<Db> {
     let fs = fixture.disk.shared();
     let engine: Arc<dyn Engine> = if fixture.engine == EngineKind::Btree {
         let file = Path::new(PATH).join("db");
-        Arc::new(BtreeEngine::open(fs, file, BtreeOptions::default())?)
+        Arc::new(BtreeEngine::open_unverified(
+            fs,
+            file,
+            BtreeOptions::default(),
+        )?)
     } else {
         Arc::new(LsmEngine::open(fs, PATH, LsmOptions::default())?)
     };
@@ -484,7 +488,7 @@ fn a_database_that_lacks_space_to_sync_what_it_found_opens_and_resumes() {
             "directory" => options.open(PATH),
             "file" => options.open(file),
             _ => {
-                let engine = BtreeEngine::open(fs, file, BtreeOptions::default());
+                let engine = BtreeEngine::open_unverified(fs, file, BtreeOptions::default());
                 options.open_engine(Arc::new(engine.unwrap()))
             }
         };

@@ -107,7 +107,8 @@ fn a_database_without_checksums_gets_them_when_it_is_opened() {
     let file = Path::new(PATH).join("db");
     fixture.disk.create_dir_all(PATH.as_ref(), 0o700).unwrap();
     let options = varve_backend_btree::BtreeOptions::default();
-    let engine = varve_backend_btree::BtreeEngine::open(fixture.disk.shared(), &file, options);
+    let engine =
+        varve_backend_btree::BtreeEngine::open_unverified(fixture.disk.shared(), &file, options);
     let old = Db::options().open_engine(std::sync::Arc::new(engine.unwrap()));
     old.unwrap().put("account", "balance=1000").unwrap();
 

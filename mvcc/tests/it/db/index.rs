@@ -321,7 +321,7 @@ fn the_index_is_rebuilt_after_another_program_has_written() {
 
     let fixture = filled(EngineKind::Btree);
     // Like etcd, this knows neither the stamp nor the index.
-    let engine = BtreeEngine::open(
+    let engine = BtreeEngine::open_unverified(
         fixture.disk.shared(),
         "/data/app/db",
         BtreeOptions::default(),

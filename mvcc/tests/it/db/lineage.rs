@@ -104,7 +104,7 @@ fn a_log_is_applied_to_a_copy_only_until_that_changes() {
 fn a_tree_without_an_id_gets_one_before_its_first_log() {
     let fixture = Fixture::new(EngineKind::Btree);
     durable::create_dir_all(&fixture.disk, PATH.as_ref(), 0o700).unwrap();
-    let engine = BtreeEngine::open(
+    let engine = BtreeEngine::open_unverified(
         fixture.disk.shared(),
         format!("{PATH}/db"),
         BtreeOptions::default(),

@@ -19,7 +19,7 @@ fn assert_rejected(path: &Path, reason: &str) {
 #[track_caller]
 fn assert_engine_rejected(path: &Path, reason: &str) {
     let engine = || {
-        let engine = BtreeEngine::open(RealFs::shared(), path, BtreeOptions::default());
+        let engine = BtreeEngine::open_unverified(RealFs::shared(), path, BtreeOptions::default());
         Arc::new(engine.unwrap())
     };
     for error in [

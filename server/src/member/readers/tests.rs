@@ -19,7 +19,8 @@ fn write(backend: &Backend, row: u8) {
 
 /// A database that takes `percent` of its quota.
 fn filled(percent: u64) -> Arc<Readers> {
-    let engine = BtreeEngine::open(SimFs::new().shared(), "/db", BtreeOptions::default());
+    let engine =
+        BtreeEngine::open_unverified(SimFs::new().shared(), "/db", BtreeOptions::default());
     let backend = Backend::open(Arc::new(engine.unwrap()), BackendOptions::manual()).unwrap();
     (0..ROWS).for_each(|row| write(&backend, row));
     let quota = backend.sizes().total_bytes * 100 / percent;

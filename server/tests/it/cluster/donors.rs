@@ -2,7 +2,8 @@
 use std::path::{Path, PathBuf};
 
 use varve_backend::{Batch, Bucket, Direction, Engine as _, KeyRange};
-use varve_backend_btree::BtreeEngine;
+use varve_backend_btree::vfs::RealFs;
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::schema::{AUTH, AUTH_ROLES, KEY};
 
 use super::group::Group;
@@ -14,7 +15,8 @@ fn forge(database: &Path) {
 }
 
 fn drop_newest_row(database: &Path) {
-    let engine = BtreeEngine::open_file(database).unwrap();
+    let engine =
+        BtreeEngine::open_unverified(RealFs::shared(), database, BtreeOptions::default()).unwrap();
     let snapshot = engine.snapshot().unwrap();
     let rows = snapshot.scan(KEY, &KeyRange::all(), Direction::Backward);
     let mut batch = Batch::new();
@@ -97,7 +99,8 @@ fn an_unconfirmed_donor_must_have_the_newest_and_the_compacted_keys() {
 pub(super) fn put_row(database: &Path, bucket: Bucket, key: &'static [u8], value: &'static [u8]) {
     let mut batch = Batch::new();
     batch.put(bucket, key.into(), value.into());
-    let engine = BtreeEngine::open_file(database).unwrap();
+    let engine =
+        BtreeEngine::open_unverified(RealFs::shared(), database, BtreeOptions::default()).unwrap();
     engine.commit(&batch).unwrap();
 }
 

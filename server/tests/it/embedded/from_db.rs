@@ -125,7 +125,7 @@ async fn a_start_whose_engine_failed_can_be_repeated() {
     write_db(&db, varve_mvcc::EngineKind::Btree);
     let member = |file: &'static str| {
         builder().data_dir(&data).custom_engine("own", move |dir| {
-            BtreeEngine::open(RealFs::shared(), dir.join(file), BtreeOptions::default())
+            BtreeEngine::open_unverified(RealFs::shared(), dir.join(file), BtreeOptions::default())
         })
     };
 

@@ -25,7 +25,8 @@ fn disk(version: Option<&str>, log_needs: Option<&str>) -> SimFs {
         .create_dir_all("/data/member/snap".as_ref(), 0o700)
         .unwrap();
     let engine =
-        BtreeEngine::open(shared, "/data/member/snap/db", BtreeOptions::default()).unwrap();
+        BtreeEngine::open_unverified(shared, "/data/member/snap/db", BtreeOptions::default())
+            .unwrap();
     let mut batch = Batch::new();
     batch.put(
         schema::META,

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
 use tempfile::NamedTempFile;
 use varve_backend::{Batch, Bucket, Engine as _};
-use varve_backend_btree::BtreeEngine;
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::schema;
 use varve_vfs::{Fs as _, RealFs, parent_dir};
 
@@ -55,7 +55,12 @@ impl Output {
             batch.create_bucket(bucket);
         }
         Ok(Self {
-            engine: BtreeEngine::open_file(temporary.path()).map_err(engine_error)?,
+            engine: BtreeEngine::open_unverified(
+                RealFs::shared(),
+                temporary.path(),
+                BtreeOptions::default(),
+            )
+            .map_err(engine_error)?,
             batch,
             file: Unpublished {
                 temporary,

@@ -12,8 +12,9 @@ const DIR: &str = "/snap";
 /// A custom engine that works on the simulated disk.
 fn options(fs: &SimFs, name: &str) -> EngineOptions {
     let fs = fs.shared();
-    let open =
-        move |dir: &Path| BtreeEngine::open(fs.clone(), dir.join("data"), BtreeOptions::default());
+    let open = move |dir: &Path| {
+        BtreeEngine::open_unverified(fs.clone(), dir.join("data"), BtreeOptions::default())
+    };
     EngineOptions {
         custom: Some(CustomEngine::new(name, open)),
         ..EngineOptions::default()
@@ -144,7 +145,7 @@ fn a_crash_while_installing_a_snapshot_leaves_the_old_or_the_new_database() {
     let setup = || {
         let (fs, old) = disk(EngineKind::Custom);
         let new = fill(
-            &BtreeEngine::open(fs.shared(), image, BtreeOptions::default()).unwrap(),
+            &BtreeEngine::open_unverified(fs.shared(), image, BtreeOptions::default()).unwrap(),
             2,
         );
         fs.sync_everything();

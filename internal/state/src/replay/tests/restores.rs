@@ -54,7 +54,8 @@ fn restore(fs: &SimFs, target: Target) -> Result<RolledForward, Error> {
 }
 
 fn restored_hash(fs: &SimFs) -> u32 {
-    let engine = BtreeEngine::open(fs.shared(), "/data/member/snap/db", BtreeOptions::default());
+    let engine =
+        BtreeEngine::open_unverified(fs.shared(), "/data/member/snap/db", BtreeOptions::default());
     let engine: Arc<dyn Engine> = Arc::new(engine.unwrap());
     Store::open_engine(engine).unwrap().hash_kv(0).unwrap().hash
 }

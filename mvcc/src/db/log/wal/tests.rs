@@ -6,7 +6,7 @@ use super::*;
 #[test]
 fn a_record_waits_until_the_engine_has_the_unlogged_revision_before_it() {
     let fs = SimFs::new().shared();
-    let engine = BtreeEngine::open(fs.clone(), "/db", BtreeOptions::default());
+    let engine = BtreeEngine::open_unverified(fs.clone(), "/db", BtreeOptions::default());
     let engine = Arc::new(engine.unwrap());
     let log = WalLog::new(fs, &engine, true);
     log.bind(Lineage {
