@@ -75,7 +75,12 @@ impl Comparison {
             }
             Keys::Range(bounds) => bounds,
         };
-        if index.count_live(bounds)? == 0 {
+        let count = if index.has_abandoned_writes {
+            index.count_at(bounds, now)?
+        } else {
+            index.count_live(bounds)?
+        };
+        if count == 0 {
             return Ok(self.holds_for(0));
         }
         let mut holds = true;

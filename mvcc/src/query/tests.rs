@@ -260,6 +260,7 @@ fn queries_match_a_list_of_versions_across_compactions_and_restarts() {
                     if at > txn.compact_revision().max(0) {
                         txn.compact(at).unwrap();
                     }
+                    txn.end();
                 }
                 2 => {
                     store.close().unwrap();

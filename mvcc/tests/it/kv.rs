@@ -68,16 +68,6 @@ fn a_transaction_without_changes_consumes_no_revision() {
 }
 
 #[test]
-fn a_transaction_that_is_dropped_ends() {
-    let store = open();
-    let mut txn = store.write();
-    txn.put(owned("a"), owned("1"), 0).unwrap();
-    drop(txn);
-    assert_eq!(store.revision(), 2);
-    assert_eq!(pairs(&store.read(), &all()), ["a=1"]);
-}
-
-#[test]
 fn versions_count_from_creation_and_begin_again_after_a_deletion() {
     let store = open();
     put(&store, "a", "1");
