@@ -405,6 +405,9 @@ impl<'a> WriteTxn<'a> {
     #[cold]
     fn abandon(&mut self) {
         self.writer.index.has_abandoned_writes = true;
+        if let Some(job) = self.compaction {
+            self.writer.compacted = job.previous;
+        }
         let cause = "a write transaction was dropped after a change, without a call of `end`; reopen the store to continue \
                      without that transaction";
         self.core

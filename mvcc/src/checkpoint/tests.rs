@@ -571,7 +571,9 @@ fn a_key_whose_lease_is_missing_keeps_its_lease_id_after_a_restart() {
     store
         .write_with(|txn| txn.put(key(1), "".into(), 3))
         .unwrap();
-    store.write_with(|txn| txn.delete_raw(crate::schema::LEASE, crate::schema::lease_key(3)));
+    let mut txn = store.write();
+    txn.delete_raw(crate::schema::LEASE, crate::schema::lease_key(3));
+    txn.end();
     store.close().unwrap();
     drop(store);
 
