@@ -261,12 +261,12 @@ fn computing_checksums_adds_no_pass_over_the_file() {
         let count = io.lines().find_map(|line| line.strip_prefix("rchar: "));
         count.unwrap().parse().unwrap()
     };
-    let options = || varve_backend_btree::BtreeOptions {
+    let options = || BtreeOptions {
         mmap: false,
         sidecars: false,
         ..small_pages()
     };
-    let (dir, fs) = (tempfile::tempdir().unwrap(), varve_vfs::RealFs::shared);
+    let (dir, fs) = (tempfile::tempdir().unwrap(), RealFs::shared);
     let path = dir.path().join("db");
     let db = BtreeEngine::open_unverified(fs(), &path, options()).unwrap();
     db.commit(&revisions(0, 5000, 60)).unwrap();

@@ -92,7 +92,7 @@ impl Db {
         let is_kept = shared.has_obsolete_data(revision)?;
         let start = Instant::now();
         loop {
-            match self.reclaim_and_erase()?.1? {
+            match self.reclaim_and_erase(true)?.1? {
                 Erasure::Complete if is_kept => return Err(Error::HistoryKept),
                 Erasure::Complete => return Ok(()),
                 // In a small B+tree, a pass waits only briefly.

@@ -85,11 +85,12 @@ impl Db {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn reclaim(&self) -> Result<u64> {
-        Ok(self.reclaim_and_erase()?.0)
+        Ok(self.reclaim_and_erase(false)?.0)
     }
 
-    /// Returns the bytes freed, and the result of erasing, whose only error is a shortage.
-    pub(super) fn reclaim_and_erase(&self) -> Result<(u64, Result<Erasure>)> {
+    /// Returns the bytes freed, and the result of erasing, whose only error is a shortage. Unless it must, this does not
+    /// erase a database that was never compacted.
+    pub(super) fn reclaim_and_erase(&self, must_erase: bool) -> Result<(u64, Result<Erasure>)> {
         let shared = self.after_batches();
         shared.check_writable()?;
         self.try_commit_to_engine()?;
@@ -111,7 +112,7 @@ impl Db {
             }
             finished => finished?,
         }
-        let erasure = if target > 0 {
+        let erasure = if must_erase || target > 0 {
             match shared.try_erase()? {
                 // This may free the space that erasing lacked.
                 Err(_) => shared.reclaim_space().and_then(|()| shared.try_erase())?,
