@@ -53,6 +53,7 @@ struct Latest {
     revision: i64,
     compacted: i64,
     epoch: u64,
+    index_bytes: u64,
     /// `None` when no reader was expected ([`Publish::WhenRead`]): the next one has it made.
     picture: Option<Arc<Published>>,
 }
@@ -147,6 +148,7 @@ impl Writer {
             revision: self.revision,
             compacted: self.compacted,
             epoch: self.epoch,
+            index_bytes: self.index.size_bytes(),
             picture,
         }
     }
@@ -277,6 +279,10 @@ impl Core {
     pub(crate) fn numbers(&self) -> (i64, i64) {
         let latest = self.latest.read();
         (latest.revision, latest.compacted)
+    }
+
+    pub(crate) fn index_size_bytes(&self) -> u64 {
+        self.latest.read().index_bytes
     }
 
     /// What the last ended transaction left.

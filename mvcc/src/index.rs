@@ -41,6 +41,7 @@ mod order;
 mod page;
 mod pager;
 mod search;
+mod size;
 mod slot;
 mod span;
 #[cfg(test)]
@@ -71,6 +72,7 @@ pub(crate) struct Index {
     side: Option<Tree<Slot>>,
     counts: Arc<CountCache>,
     usage: Usage,
+    size_bytes: u64,
     pub garbage: Garbage,
     /// A dropped transaction has left writes after the newest revision, so the live counts are not that revision's.
     pub has_abandoned_writes: bool,
@@ -139,7 +141,7 @@ impl Index {
         }
         match pager.budget() {
             Some(_) => index.tree.load_root()?,
-            None => index.tree.load_all()?,
+            None => index.tree.load_all().and_then(|()| index.compute_size())?,
         }
         Ok(index)
     }
@@ -147,6 +149,7 @@ impl Index {
     fn with_root(pager: &Arc<Pager>, root: Option<Arc<Page>>) -> Self {
         Self {
             usage: Usage::new(pager.budget().is_some() && root.is_some()),
+            size_bytes: 0,
             side: None,
             garbage: Garbage::default(),
             has_abandoned_writes: false,
@@ -207,6 +210,7 @@ impl Index {
         self.tree.retire(bounds, &mut |key, slot, weight| {
             key.copy_to(&mut whole);
             self.usage.grow(WRITE_BYTES);
+            self.size_bytes += size::BYTES_PER_WRITE;
             let replaced = slot
                 .write_at(i64::MAX)
                 .and_then(|last| Replaced::of(last, weight));
@@ -239,7 +243,10 @@ impl Index {
         let (live_before, weight_before) = (self.tree.counts().live, self.tree.weight());
         self.tree.merge(&each, &mut |number, was| {
             let entries = groups[number].iter().map(|row| rows[*row as usize].entry);
+            let size_of_entry = |slot: &Slot| size::of_entry(each[number].len(), slot);
+            let before = was.map_or(0, |(slot, _)| size_of_entry(slot));
             let mut slot = Slot::with(was.map(|(slot, _)| slot), entries);
+            self.size_bytes += size_of_entry(&slot) - before;
             if has_budget {
                 slot = history::cut(each[number], slot, &mut segments);
             }
@@ -311,12 +318,15 @@ impl Index {
             }
         };
         let (mut replaced, mut grown) = (None, WRITE_BYTES);
+        let with_key =
+            |is_first: bool| size::BYTES_PER_WRITE + u64::from(is_first) * key.len() as u64;
         let (slot, weight) = match was {
             None => {
                 let Some((entry, weight)) = next(None) else {
                     return Ok(None);
                 };
                 grown += key.len();
+                self.size_bytes += with_key(true);
                 (Slot::of(entry), weight)
             }
             Some((slot @ Slot::One(one), weighed)) => {
@@ -324,6 +334,7 @@ impl Index {
                 let Some((entry, weight)) = next(Some(one.entry())) else {
                     return Ok(None);
                 };
+                self.size_bytes += with_key(replaced.is_none());
                 (slot.pushed(entry), weight)
             }
             Some((slot @ Slot::Many(history, due), weighed)) => {
@@ -342,6 +353,7 @@ impl Index {
                 let Some((entry, weight)) = next(Some(versions.last())) else {
                     return Ok(None);
                 };
+                self.size_bytes += with_key(replaced.is_none() && versions.len() == 1);
                 versions.push(entry);
                 // Only the two oldest writes decide when a key is due.
                 let new_due = (versions.len() == 2).then(|| slot::due_of_history(&versions));
@@ -383,8 +395,13 @@ impl Index {
         if !self.compact_side(at, limit, dead)? {
             return Ok(false);
         }
-        self.tree
-            .prune(at, limit, &mut |_, slot| slot.compacted(at, dead))
+        self.tree.prune(at, limit, &mut |key, slot| {
+            let size_of_entry = |slot: &Slot| size::of_entry(size::len_of(key), slot);
+            let left = slot.compacted(at, dead);
+            let freed = size_of_entry(slot) - left.as_ref().map_or(0, size_of_entry);
+            self.size_bytes = self.size_bytes.saturating_sub(freed);
+            left
+        })
     }
 
     /// [`compact_some`](Self::compact_some) for the side tree. True if there was nothing to do.

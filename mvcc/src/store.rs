@@ -525,6 +525,14 @@ impl Store {
         self.core().writer.lock().index.memory_bytes()
     }
 
+    /// The size of the key index for a quota: the length of each key, plus 36 bytes for each of its versions and deletions that
+    /// no compaction has reached. This takes constant time.
+    ///
+    /// Stores with equal contents have the same size, whatever their engines. It never exceeds that of the same rows in a B+tree.
+    pub fn index_size_bytes(&self) -> u64 {
+        self.core().index_size_bytes()
+    }
+
     /// Returns the store's metrics.
     pub fn stats(&self) -> Stats {
         Stats::of(self.core())

@@ -16,6 +16,7 @@ mod dropped;
 mod embedding;
 mod etcd_model;
 mod golden;
+mod index_size;
 mod model;
 mod watch;
 mod watch_cost;

@@ -49,7 +49,7 @@ pub(super) async fn alarm(
 pub(super) async fn status(core: &Core) -> Result<EncodedMessage, Status> {
     let compat = core.config().compat;
     let raft = core.raft_status();
-    let sizes = core.store().backend().sizes();
+    let sizes = core.database_sizes();
     let mut errors = Vec::new();
     if raft.leader == 0 {
         errors.push(RpcError::NoLeader.text().to_owned());

@@ -150,7 +150,7 @@ fn major_minor(version: &str) -> String {
 fn store_sample(core: &Core) -> StoreSample {
     let store = core.store();
     let stats = store.stats();
-    let sizes = store.backend().sizes();
+    let sizes = core.database_sizes();
     let snapshot = store.backend().engine().snapshot().ok();
     let image_bytes = snapshot.and_then(|it| varve_backend::estimated_image_bytes(&*it));
     StoreSample {

@@ -11,10 +11,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
+use varve_backend::Sizes;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};
-use varve_state::apply::quota::{counted_bytes, txn_cost};
+use varve_state::apply::quota::{counted_bytes, database_sizes, txn_cost};
 use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
@@ -35,14 +36,20 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(1);
 const COMPRESSION_RETRY: Duration = Duration::from_secs(5);
 
 impl Core {
+    /// The sizes for `Status` and the metrics, which clients compare with the quota.
+    pub(crate) fn database_sizes(&self) -> Sizes {
+        database_sizes(self.config().engine.unwrap_or_default(), self.store())
+    }
+
     /// The database size that counts against the quota, as of the last backend commit.
     pub(crate) fn quota_used_bytes(&self) -> u64 {
         let engine = self.config().engine.unwrap_or_default();
-        counted_bytes(engine, self.store().backend().sizes())
+        counted_bytes(engine, self.database_sizes())
     }
 
-    /// On `lsm`, compresses the database, and returns the size of what was committed before. Equal data then counts the
-    /// same on every member, whether it came from clients, the log or a snapshot. `None` if it failed, now or just before.
+    /// On `lsm`, compresses the database, and returns the size of what was committed before, or of the key index if that is
+    /// larger. Equal data then counts the same on every member, whether it came from clients, the log or a snapshot.
+    /// `None` if it failed, now or just before.
     pub(crate) async fn compress_database(&self) -> Option<u64> {
         if self.config().engine != Some(EngineKind::Lsm) {
             return None;
@@ -60,7 +67,8 @@ impl Core {
         });
         let warn = |error: &dyn std::error::Error| tracing::warn!(%error, "failed to compress the database");
         let outcome = compressed.await.inspect_err(|error| warn(error)).ok()?;
-        outcome.inspect_err(|error| warn(error)).ok()
+        let bytes = outcome.inspect_err(|error| warn(error)).ok()?;
+        Some(bytes.max(self.store().index_size_bytes()))
     }
 
     /// Whether a write of `cost` bytes stays below `limit`, if necessary after compressing the database.
@@ -72,7 +80,9 @@ impl Core {
         if fits(self.quota_used_bytes()) {
             return Ok(true);
         }
-        if self.is_out_of_space() || self.config().engine != Some(EngineKind::Lsm) {
+        let may_shrink =
+            self.config().engine == Some(EngineKind::Lsm) && fits(self.store().index_size_bytes());
+        if self.is_out_of_space() || !may_shrink {
             return Ok(false);
         }
         let used = tokio::time::timeout(self.config().request_timeout(), self.compress_database());

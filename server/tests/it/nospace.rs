@@ -3,7 +3,9 @@
 use futures_util::future::join_all;
 use tonic::{Code, Status};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
-use varve_proto::etcdserverpb::{AlarmRequest, AlarmType, CompactionRequest, PutRequest};
+use varve_proto::etcdserverpb::{
+    AlarmRequest, AlarmType, CompactionRequest, DefragmentRequest, PutRequest, StatusRequest,
+};
 
 use super::client::{Client, block_on, delete, get, op_delete, op_put, put, revision, txn};
 use super::cluster::group::{Group, Seat, etcd_36, varve, wait_for};
@@ -108,6 +110,53 @@ fn wait_for_metric(seat: &Seat, name: &str, value: u64) {
 
 fn wait_for_log(seat: &Seat, text: &str) {
     wait_for(text, || seat.output().contains(text).then_some(()));
+}
+
+#[test]
+fn the_quota_bounds_the_key_index_with_lsm() {
+    const QUOTA_BYTES: i64 = 8 << 20;
+    let group = single(&["--backend=lsm"]);
+    let seat = &group.seats[0];
+    let sizes = || {
+        with_client(seat, async |mut client| {
+            let status = client.maintenance.status(StatusRequest {}).await;
+            let status = status.unwrap().into_inner();
+            [status.db_size, status.db_size_in_use]
+        })
+    };
+    with_client(seat, async |mut client| {
+        let (padding, mut count) = ("k".repeat(200_000), 0);
+        while accepted(
+            client
+                .kv
+                .put(put(&format!("/{count:02}{padding}"), ""))
+                .await,
+        ) {
+            count += 1;
+            assert!(count <= 42, "the keys exceed the quota");
+        }
+        assert_eq!(count, 41);
+    });
+    assert_eq!(alarms(seat).len(), 1);
+    assert!(sizes().iter().all(|size| *size > QUOTA_BYTES * 9 / 10));
+
+    with_client(seat, async |mut client| {
+        let mut all = delete("/");
+        all.range_end = "0".into();
+        client.kv.delete_range(all).await.unwrap();
+    });
+    compact_everything(seat);
+    let member = alarms(seat)[0];
+    with_client(seat, async |mut client| {
+        client
+            .maintenance
+            .defragment(DefragmentRequest {})
+            .await
+            .unwrap();
+        alarm(&mut client, AlarmAction::Deactivate, member).await;
+    });
+    assert!(sizes().iter().all(|size| *size < QUOTA_BYTES / 4));
+    assert!(can_write(seat));
 }
 
 fn the_compactor_can_write_in_the_reserve(engine: &str) {

@@ -275,8 +275,8 @@ impl Applier {
         let Some(limit) = self.local.quota_bytes else {
             return true;
         };
-        let sizes = self.parts.store.backend().sizes();
         let engine = self.parts.database.kind();
+        let sizes = quota::database_sizes(engine, &self.parts.store);
         let fits = quota::counted_bytes(engine, sizes).saturating_add(cost) < limit;
         if !fits && engine == EngineKind::Lsm {
             // Compression may still make room, so a write that is stored must not be reported as rejected.

@@ -1,5 +1,6 @@
 //! What a request may cost in space. Source: etcd `server/storage/quota.go`.
 use varve_backend::Sizes;
+use varve_mvcc::Store;
 use varve_proto::etcdserverpb::PutRequest;
 
 use super::txn::{FlatTxn, Op};
@@ -9,6 +10,22 @@ use crate::engine_kind::EngineKind;
 const KV_OVERHEAD: u64 = 256;
 /// Bytes that a lease costs.
 pub const LEASE_COST: u64 = 64;
+
+/// The sizes that a member reports, and compares with its quota.
+///
+/// The key index is in memory and uncompressed, so a database counts as at least that large. A B+tree always is.
+pub fn database_sizes(engine: EngineKind, store: &Store) -> Sizes {
+    let sizes = store.backend().sizes();
+    if engine == EngineKind::Btree {
+        return sizes;
+    }
+    let index_bytes = store.index_size_bytes();
+    Sizes {
+        total_bytes: sizes.total_bytes.max(index_bytes),
+        in_use_bytes: sizes.in_use_bytes.max(index_bytes),
+        ..sizes
+    }
+}
 
 /// Bytes that count against the quota. What is free in a B+tree's file stays in it, and etcd counts it; files of the other
 /// engine go away once little in them lives.
