@@ -60,6 +60,10 @@ fn key(n: u16) -> Bytes {
     format!("{}/{n:04}", "k".repeat(usize::from(n % 3) + 1)).into()
 }
 
+fn put(store: &Store, key: Bytes) {
+    store.write_with(|txn| txn.put(key, "".into(), 0)).unwrap();
+}
+
 fn write(store: &Store, rng: &mut Rng) {
     let (mut txn, mut written) = (store.write(), Vec::new());
     let count = if rng.u8(..6) == 0 { 150 } else { 3 };
@@ -274,9 +278,7 @@ fn a_checkpoint_is_not_used_for_a_copy_that_differs_in_one_key() {
             let disk = original.crash_image(CrashRule::KeepAll, 0);
             let store = open(&disk, role);
             for name in [name, "z"] {
-                store
-                    .write_with(|txn| txn.put(name.into(), "".into(), 0))
-                    .unwrap();
+                put(&store, name.into());
             }
             assert!(checkpoint(&store));
             disk
@@ -326,9 +328,7 @@ fn an_old_file_is_not_used_after_a_compaction_that_did_not_know_it() {
         let store = open(&disk, other);
         store.core().checkpoints.give_up();
         store.write_with(|txn| txn.delete_prefix("kk/")).unwrap();
-        store
-            .write_with(|txn| txn.put("z".into(), "".into(), 0))
-            .unwrap();
+        put(&store, "z".into());
         compact(&store, store.revision());
         assert!(!has_checkpoint(&with_index(&disk, &index, role)));
     }
@@ -351,9 +351,7 @@ fn open_large(disk: &SimFs, manual: bool) -> Store {
 /// Deletes keys that the checkpoint has, and accepts a compaction that removes their tombstones.
 fn accept_compaction(store: &Store, prefix: &'static str) -> i64 {
     store.write_with(|txn| txn.delete_prefix(prefix)).unwrap();
-    store
-        .write_with(|txn| txn.put("z".into(), "".into(), 0))
-        .unwrap();
+    put(&store, "z".into());
     let at = store.revision();
     store.write_with(|txn| txn.compact(at)).unwrap();
     at
@@ -472,9 +470,7 @@ fn writers_continue_while_checkpoints_are_written() {
 fn a_checkpoint_writes_only_what_has_changed() {
     let (disk, store) = filled(Role::Store, 1);
     let whole = index_of(&disk).len() as u64 - (8 << 10);
-    store
-        .write_with(|txn| txn.put(key(5), "".into(), 0))
-        .unwrap();
+    put(&store, key(5));
     let written = save(store.core(), &mut store.core().checkpoints.current.lock());
     assert!(written.unwrap() < whole / 2, "{whole}");
 }
@@ -509,9 +505,7 @@ fn closing_replaces_a_file_that_was_found_corrupt() {
             // Only a checkpoint reads this record.
             file.write_all_at(&[0xff], tree.space.start * 64).unwrap();
             for _ in 0..64 {
-                store
-                    .write_with(|txn| txn.put(key(1), "".into(), 0))
-                    .unwrap();
+                put(&store, key(1));
             }
         }
         store.close().unwrap();
@@ -595,9 +589,7 @@ fn a_failed_checkpoint_is_reported_until_one_succeeds() {
         keeper::attempt(store.core(), &mut store.core().checkpoints.current.lock());
         store.index_write_error()
     };
-    store
-        .write_with(|txn| txn.put(key(5), "".into(), 0))
-        .unwrap();
+    put(&store, key(5));
     store.backend().force_commit().unwrap();
     disk.fail_at(disk.op_count(), varve_vfs::Fault::Enospc);
     assert!(attempt().is_some() && store.failure().is_none());
