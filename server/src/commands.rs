@@ -12,6 +12,7 @@ mod health;
 mod help;
 mod preflight;
 mod recover;
+mod unit;
 
 use clap::CommandFactory as _;
 use varve_settings::hints::runs_as_etcd;

@@ -5,11 +5,13 @@
 //! # Invariants
 //! 1. Parsing is a function of its arguments and of the files they name: no process state, no clock.
 //!    The exceptions: an invalid `--initial-cluster` is accepted if the member already has a WAL, the directory of
-//!    `--audit-log` must exist, the default of `--max-in-flight-bytes` follows the cgroup's memory limit, and a name
-//!    from `--certs-dir` must not hide an existing `default.etcd`.
+//!    `--audit-log` must exist, the default of `--max-in-flight-bytes` follows the cgroup's memory limit, a name
+//!    from `--certs-dir` must not hide an existing `default.etcd`, and the data directory can make it a v2 proxy.
 //! 2. An unimplemented etcd flag is rejected with an error that names it,
 //!    unless its value matches Varve's behavior.
 //! 3. A parsed `Config` is validated and has all defaults applied.
+//! 4. It enforces every protection that a flag, a variable or a key asks for (`varve_settings::protections` and
+//!    `enforcement`).
 
 mod archive;
 mod auth;
@@ -18,6 +20,7 @@ mod build;
 pub(crate) mod cgroup;
 mod choices;
 mod discovery;
+mod enforcement;
 mod features;
 #[cfg(any(test, feature = "fuzzing"))]
 #[cfg_attr(
@@ -377,6 +380,12 @@ impl Config {
         ));
         let warnings = warnings.into_iter().map(passwords::mask_warning).collect();
         Ok(Parsed::Run(Box::new(Run { config, warnings })))
+    }
+
+    /// Whether this process runs as a v2 proxy instead of a member.
+    pub(crate) fn is_proxy(&self) -> bool {
+        self.http_proxy
+            .applies(&self.data_dir, self.wal_dir.as_deref())
     }
 
     pub(crate) fn peer_urls(&self) -> Vec<String> {

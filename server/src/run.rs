@@ -27,7 +27,7 @@ pub fn run(config: Config) -> Result<(), StartError> {
     #[cfg(feature = "failpoints")]
     failpoints::start().map_err(StartError::Other)?;
     crate::launch::descriptors::raise_limit();
-    if v2_proxy::is_proxy(&config) {
+    if config.is_proxy() {
         return v2_proxy::run(config);
     }
     let may_fall_back = matches!(

@@ -16,9 +16,8 @@ use varve_raftnode::PeerTimings;
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{ConnOptions, Endpoint};
 use varve_state::StartError;
-use varve_state::directory::layout::{self, DataDir};
+use varve_state::directory::layout;
 use varve_tls::TlsFiles;
-use varve_vfs::RealFs;
 
 use crate::config::{Config, Discovery, ProxyMode};
 use crate::launch;
@@ -30,17 +29,6 @@ use crate::listen::ports;
 use crate::member::remote;
 use crate::peers::client::PeerClient;
 use crate::start::discovery;
-
-/// Whether the flags ask for it, or the data directory is that of a proxy.
-pub(crate) fn is_proxy(config: &Config) -> bool {
-    let has = |name| config.data_dir.join(name).is_dir();
-    if !has(layout::MEMBER) {
-        return config.http_proxy.mode != ProxyMode::Off || has(layout::PROXY);
-    }
-    // A member that fell back to a proxy leaves an empty database behind, but never a WAL.
-    let wal = DataDir::new(&config.data_dir, config.wal_dir.as_deref()).wal;
-    has(layout::PROXY) && matches!(varve_raftnode::has_wal(&RealFs::shared(), &wal), Ok(false))
-}
 
 /// Runs the proxy until a signal stops it.
 pub(crate) fn run(mut config: Config) -> Result<(), StartError> {

@@ -16,6 +16,11 @@ impl Applied {
         self.0.retain(|(given, _)| given != name);
     }
 
+    pub(crate) fn get(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.iter().find(|(given, _)| *given == name)?;
+        Some(value)
+    }
+
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
         self.0.iter().map(|(name, value)| (&**name, value.as_str()))
     }

@@ -14,7 +14,9 @@ use clap::{ArgAction, Command};
 
 use super::error::ConfigError;
 use super::flags::Flags;
+use super::hints::unused::flag_name;
 use super::known;
+use super::protections::{is_protection, refusal};
 use super::warning::Warning;
 
 /// What was typed, up to where Go stops reading.
@@ -131,6 +133,15 @@ impl Typed {
         }
         let name = if name == "V" { "version" } else { name };
         self.given.insert(name.to_owned());
+        if name == "config" && value.is_some_and(|path| path.contains(['/', '.'])) {
+            let cause = "etcd ignores that flag";
+            return Err(refusal(
+                "--config",
+                cause,
+                "use --config-file",
+                "remove the flag",
+            ));
+        }
         if known::ignored(name) {
             self.warnings.push(Warning::Ignored(name.to_owned()));
             return Ok(End::All);
@@ -154,10 +165,7 @@ impl Typed {
                 .next_if(|next| !next.starts_with('-'))
                 .map_or_else(|| "true".to_owned(), String::clone),
             None if boolean => "true".to_owned(),
-            None => rest
-                .next()
-                .cloned()
-                .ok_or_else(|| ConfigError::Usage(format!("flag needs an argument: -{name}")))?,
+            None => next_value(name, rest)?,
         };
         if let Some(unsupported) = unsupported {
             match unsupported.accept(&value) {
@@ -181,6 +189,21 @@ impl Typed {
             }
         }
         Ok(End::All)
+    }
+}
+
+/// Takes the argument after the flag `name`. After an empty, unquoted shell variable, that is the next flag.
+fn next_value(name: &str, rest: &mut Peekable<Iter<'_, String>>) -> Result<String, ConfigError> {
+    let missing = || ConfigError::Usage(format!("flag needs an argument: -{name}"));
+    let value = rest.next().ok_or_else(missing)?;
+    match flag_name(value).filter(|flag| is_protection(flag)) {
+        Some(flag) => Err(refusal(
+            &format!("--{flag}"),
+            &format!("it would be the value of --{name}"),
+            &format!("give --{name} a value"),
+            "remove both flags",
+        )),
+        None => Ok(value.clone()),
     }
 }
 

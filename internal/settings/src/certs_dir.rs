@@ -34,9 +34,11 @@ pub fn expand(flags: &mut Flags) -> Result<bool, String> {
 
 /// Sets the flags.
 pub fn apply(flags: &mut Flags, implied: &[(&str, String)]) -> Result<(), String> {
-    implied
-        .iter()
-        .try_for_each(|(flag, value)| flags.set(flag, value))
+    for (flag, value) in implied {
+        flags.set(flag, value)?;
+        flags.implied.insert((*flag).to_owned());
+    }
+    Ok(())
 }
 
 /// Configuration templates often leave values empty, so an empty value does not override a shorthand.

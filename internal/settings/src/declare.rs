@@ -74,10 +74,12 @@ impl Declaration {
         self
     }
 
-    /// etcd does not have this setting, so a file also accepts the flag's syntax for durations and lists.
+    /// etcd does not have this setting, so a file has the flag's syntax for durations, and either syntax for lists.
     pub(crate) fn varve_only(mut self) -> Self {
         if self.kind == Kind::Nanoseconds {
             self.kind = Kind::Duration;
+        } else if self.value_name == "URLS" {
+            self.kind = Kind::Texts;
         }
         self.is_varve_only = true;
         self.applies_with_file()
@@ -161,6 +163,10 @@ macro_rules! settings {
             /// Names of the settings that came from a variable or a file. Unlike flags, these can outlive the etcd
             /// release that read them, because etcd ignores unknown variables and keys.
             pub inherited: std::collections::BTreeSet<String>,
+            /// Names of the settings that a shorthand such as `--certs-dir` has filled in.
+            pub implied: std::collections::BTreeSet<String>,
+            /// The protections that the sources ask for, whether or not these fields have them.
+            pub requests: Vec<$crate::protections::requests::Request>,
             /// Whether the settings came from a configuration file.
             pub from_file: bool,
             /// Names of the flags on the command line that override the file's keys.

@@ -12,6 +12,7 @@ use super::argv::{self, Typed, reason};
 use super::environment::{Environment, require_utf8};
 use super::error::ConfigError;
 use super::flags::{Flags, declaration};
+use super::protections::requests;
 use super::warning::Warning;
 use super::{known, variables};
 use settings::Setting;
@@ -154,6 +155,14 @@ fn configure(
     let overrides = typed.given.iter().filter(|flag| applies_with_file(flag));
     flags.overrides = overrides.cloned().collect();
     flags.unsupported = unsupported;
+    flags.requests = requests::of_keys(&settings::all_keys(text));
+    flags.requests.extend(requests::of_flags(&typed.args));
+    flags
+        .requests
+        .extend(requests::of_variables(&environment.variables));
+    flags
+        .requests
+        .retain(|request| !request.is_set_by(flags.overrides.iter()));
     for (flag, value) in without_flag {
         flags.set(flag, &value).map_err(wrong)?;
     }

@@ -21,7 +21,8 @@ settings! {
         /// Print the version and exit
         version: bool, BOOL, no_key();
         /// Path to an etcd configuration file (YAML or JSON). If set, etcd's other flags and their environment
-        /// variables are ignored. Varve-only flags and their variables still apply
+        /// variables are ignored, and one that asks for a protection that the file lacks is an error. Varve-only flags
+        /// and their variables still apply
         config_file: String, text("FILE"), no_key();
     }
 
@@ -190,7 +191,7 @@ settings! {
         client_cert_file: String, text("FILE"), key("client-transport-security.client-cert-file");
         /// Private key (PEM) for --client-cert-file
         client_key_file: String, text("FILE"), key("client-transport-security.client-key-file");
-        /// Require client certificates (mTLS) and use their common name (CN) as the user name
+        /// Require client certificates (mTLS) and use their common name (CN) as the user name. Needs --trusted-ca-file
         client_cert_auth: bool = "false", BOOL, key("client-transport-security.client-cert-auth");
         /// CA bundle (PEM) for verifying client certificates
         trusted_ca_file: String, text("FILE"), key("client-transport-security.trusted-ca-file");
@@ -213,7 +214,7 @@ settings! {
         peer_client_cert_file: String, text("FILE"), key("peer-transport-security.client-cert-file");
         /// Private key (PEM) for --peer-client-cert-file
         peer_client_key_file: String, text("FILE"), key("peer-transport-security.client-key-file");
-        /// Require client certificates (mTLS) on incoming peer connections
+        /// Require client certificates (mTLS) on incoming peer connections. Needs --peer-trusted-ca-file
         peer_client_cert_auth: bool = "false", BOOL, key("peer-transport-security.client-cert-auth");
         /// CA bundle (PEM) for verifying peer certificates
         peer_trusted_ca_file: String, text("FILE"), key("peer-transport-security.trusted-ca-file");

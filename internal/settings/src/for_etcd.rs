@@ -1,8 +1,7 @@
 //! The settings that a member applies, as one command line for etcd.
 //!
 //! `Flags::set` records each value that it accepts, and `Flags::ignore` drops it, so this module need not know the
-//! sources or their precedence. The result is flags even for a file, because older releases silently ignore some of a
-//! file's TLS settings.
+//! sources or their precedence.
 
 use varve_client::Secret;
 use varve_syntax::parse_bool;
@@ -14,14 +13,9 @@ use super::known;
 use super::warning::Warning;
 
 impl Flags {
-    /// `warnings` has the deprecated names that were used, and the file's unknown keys.
+    /// `warnings` has the deprecated names that were used.
     pub fn etcd_command_line(&self, warnings: &[Warning]) -> CommandLine {
         let mut line = CommandLine::default();
-        for warning in warnings {
-            if let Warning::UnknownKey(key) = warning {
-                line.omitted_keys.push(key.clone());
-            }
-        }
         for (name, value) in self.applied.iter() {
             let Some(setting) = declaration(name).filter(|setting| is_needed(setting, value))
             else {
@@ -30,10 +24,8 @@ impl Flags {
             if setting.is_varve_only {
                 line.own_flags
                     .extend(Some(&*setting.name).filter(|name| !is_shorthand(name)));
-            } else if setting.has_flag {
-                line.set(name, value);
             } else {
-                line.omitted_keys.extend(setting.key.clone());
+                line.set(name, value);
             }
         }
         for warning in warnings {
@@ -51,10 +43,9 @@ impl Flags {
 /// The settings that etcd has too.
 #[derive(Clone, Debug, Default)]
 pub struct CommandLine {
-    /// Names without dashes, and values. A name keeps its spelling, because older releases lack the current one.
+    /// Names without dashes, and values. A name keeps its spelling, because older releases lack the current one. Some
+    /// of them have only a key.
     pub flags: Vec<(String, Secret<String>)>,
-    /// The keys of the file that have no flag.
-    pub omitted_keys: Vec<String>,
     /// The Varve-only flags that no etcd flag replaces.
     pub own_flags: Vec<&'static str>,
 }

@@ -27,9 +27,11 @@ pub mod hints;
 pub mod identity;
 mod known;
 mod pairs;
+pub mod protections;
 mod size;
 #[doc(hidden)]
 pub mod sources;
+pub mod spelling;
 #[doc(hidden)]
 pub mod syntax;
 #[doc(hidden)]

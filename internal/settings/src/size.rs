@@ -1,13 +1,18 @@
 //! Parses the sizes in flags, such as `1048576` or `8GiB`.
 use varve_syntax::{parse_digits, parse_int, parse_uint};
 
-const SIZE_UNITS: [(&str, u64); 10] = [
+const SIZE_UNITS: [(&str, u64); 14] = [
     ("", 1),
     ("B", 1),
     ("KiB", 1 << 10),
     ("MiB", 1 << 20),
     ("GiB", 1 << 30),
     ("TiB", 1 << 40),
+    // As in Kubernetes.
+    ("Ki", 1 << 10),
+    ("Mi", 1 << 20),
+    ("Gi", 1 << 30),
+    ("Ti", 1 << 40),
     ("KB", 1_000),
     ("MB", 1_000_000),
     ("GB", 1_000_000_000),

@@ -6,6 +6,7 @@ use crate::argv::{self, End};
 use crate::environment::Environment;
 use crate::error::ConfigError;
 use crate::flags::Flags;
+use crate::protections::requests;
 use crate::warning::Warning;
 use crate::{file, variables};
 
@@ -40,6 +41,10 @@ pub fn read(args: &[String], environment: &Environment) -> Result<Request, Confi
     all.append(&mut typed.args);
     let mut flags = Flags::read(&all).map_err(usage)?;
     flags.inherited = inherited;
+    flags.requests = requests::of_variables(&environment.variables);
+    flags
+        .requests
+        .retain(|request| !request.is_set_by(typed.given.iter()));
     flags.unsupported = typed.not_yet;
     Ok(Request::Run(Box::new(flags), typed.warnings))
 }

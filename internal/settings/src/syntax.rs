@@ -21,7 +21,7 @@ pub enum Kind {
     Number,
     /// A duration.
     Nanoseconds,
-    /// A duration of one of Varve's own settings: text such as `7d`, or nanoseconds.
+    /// A duration of one of Varve's own settings: text with a unit, such as `7d`.
     Duration,
     /// Text such as `100MiB`, or a number of bytes.
     Size,

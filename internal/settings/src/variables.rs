@@ -1,16 +1,20 @@
 //! Converts `ETCD_*` environment variables to flags.
 //!
 //! etcd ignores a variable that matches none of its flags. A working deployment can therefore contain variables for
-//! flags that etcd has removed, and unrelated variables whose names collide with Varve's own flags. If such a variable
-//! is invalid or conflicts with another setting, it is ignored with a warning.
+//! flags that etcd has removed, and variables of start scripts whose names collide with Varve's own flags. Those are
+//! ignored with a warning. Any other invalid variable is an error.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use varve_syntax::parse_bool;
+
 use super::argv::{self, Typed, variable_of};
+use super::choices::parse_engine;
 use super::environment::require_utf8;
 use super::error::ConfigError;
 use super::flags::Flags;
 use super::known;
+use super::protections::refusal;
 use super::warning::Warning;
 
 /// Flags that have no variable. Container images set `ETCD_VERSION` to describe their contents.
@@ -61,24 +65,31 @@ pub(super) fn read(
         };
         require_utf8(&name, value)?;
         let arg = format!("--{}={value}", known.name);
-        // Ignoring it could start a second cluster. Only a boolean is surely meant for a start script.
-        let is_mistyped_join = flag == "join" && varve_syntax::parse_bool(value).is_err();
-        let problem = match Flags::default().set(&known.name, value) {
-            _ if set.contains(known.name.as_str()) => {
-                Some(format!("--{} is already set", known.name))
-            }
-            Ok(()) => collision(flag, value, &set, &unused),
-            Err(error) if is_own && !is_mistyped_join || known::is_removed(flag) => Some(error),
-            Err(reason) => {
-                return Err(ConfigError::Invalid(format!(
-                    "invalid value {value:?} for {name}: {reason}"
-                )));
+        let problem = if set.contains(known.name.as_str()) {
+            Some(format!("--{} is already set", known.name))
+        } else if let Some(reason) = collision(flag, value, &set, &unused) {
+            Some(reason)
+        } else {
+            match validate(&known.name, value) {
+                Ok(()) => None,
+                Err(reason) if known::is_removed(flag) => Some(reason),
+                Err(reason) => {
+                    let advice = if is_own {
+                        "; correct the variable, or unset it"
+                    } else {
+                        ""
+                    };
+                    return Err(ConfigError::Invalid(format!(
+                        "invalid value {value:?} for {name}: {reason}{advice}"
+                    )));
+                }
             }
         };
         if let Some(reason) = problem {
             typed.warnings.push(Warning::skipped(&name, &reason));
             continue;
         }
+        require_parent(flag, &set)?;
         typed.warnings.extend(known.old_name(flag));
         set.insert(&known.name);
         inherited.insert(flag.to_owned());
@@ -115,7 +126,53 @@ pub(super) fn read_own<'a>(
     Ok(args)
 }
 
-/// Explains why a variable cannot be meant for the Varve flag of the same name.
+/// Whether a value shows that the variable of one of Varve's flags belongs to an installation or start script.
+pub(super) fn is_for_script(flag: &str, value: &str) -> bool {
+    const PACKAGES: [&str; 6] = [".tar", ".tar.gz", ".tar.xz", ".tar.bz2", ".tgz", ".zip"];
+    match flag {
+        "archive" => !is_archive_url(value) && PACKAGES.iter().any(|end| value.ends_with(end)),
+        "join" => parse_bool(value).is_ok(),
+        _ => false,
+    }
+}
+
+fn is_archive_url(value: &str) -> bool {
+    matches!(
+        value.split_once(':'),
+        Some(("file" | "s3" | "gs" | "az", _))
+    )
+}
+
+/// Also checks the values that the flag's syntax leaves to the server, so that the error names the variable.
+fn validate(flag: &str, value: &str) -> Result<(), String> {
+    match flag {
+        "archive" if !is_archive_url(value) => {
+            Err("expected a URL such as file:///DIRECTORY or s3://BUCKET/PREFIX".to_owned())
+        }
+        "audit-log" if parse_bool(value).is_ok() => Err("expected a file name".to_owned()),
+        "backend" => parse_engine(value)
+            .map(drop)
+            .map_err(|error| error.to_string()),
+        _ => Flags::default().set(flag, value),
+    }
+}
+
+/// Rejects a variable that adjusts the archive or the audit log if that is off.
+fn require_parent(flag: &str, set: &BTreeSet<&str>) -> Result<(), ConfigError> {
+    let is_missing =
+        |parent: &&str| flag.starts_with(&format!("{parent}-")) && !set.contains(parent);
+    let missing = ["archive", "audit-log"].into_iter().find(is_missing);
+    missing.map_or(Ok(()), |parent| {
+        Err(refusal(
+            &variable_of(flag),
+            &format!("{} is not set", variable_of(parent)),
+            "set that too",
+            "unset the variable",
+        ))
+    })
+}
+
+/// Explains why a variable is not meant for the Varve flag of the same name.
 fn collision(
     flag: &str,
     value: &str,
@@ -128,34 +185,11 @@ fn collision(
             .then(|| format!("--{other} is not set"))
     };
     match flag {
-        "backend" => super::choices::parse_engine(value)
-            .err()
-            .map(|error| error.to_string()),
-        // A mistyped archive URL remains an error: ignoring it would leave the member without backups.
-        "archive"
-            if !matches!(
-                value.split_once(':'),
-                Some(("file" | "s3" | "gs" | "az", _))
-            ) =>
-        {
-            Some(
-                "it is not a file://, s3://, gs:// or az:// URL, so archiving is disabled"
-                    .to_owned(),
-            )
-        }
-        _ if flag.starts_with("archive-") && !set.contains("archive") => {
-            Some("--archive is not set".to_owned())
-        }
+        _ if is_for_script(flag, value) => Some("its value is meant for a script".to_owned()),
         // Start scripts for etcd often define one of these for their own use.
         "advertise-host" => requires("certs-dir"),
-        // The image has no start script, and ignoring this one there would serve plaintext on all addresses.
+        // The image has no start script. Elsewhere, `protections` checks that etcd's flags enable mTLS instead.
         "certs-dir" if !set.contains("default-listen-all") => requires("advertise-host"),
-        "audit-log" if varve_syntax::parse_bool(value).is_ok() => {
-            Some("it is not a file name, so the audit log is disabled".to_owned())
-        }
-        _ if flag.starts_with("audit-log-") && !set.contains("audit-log") => {
-            Some("--audit-log is not set".to_owned())
-        }
         _ => None,
     }
 }

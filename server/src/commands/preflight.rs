@@ -1,13 +1,13 @@
 //! `varve preflight`: checks whether Varve can replace an etcd member or join a cluster, without changing anything.
 use std::ffi::OsString;
 use std::io::{self, Write as _};
+use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
 
-use super::{MISUSE, parse, tell};
+use super::{MISUSE, parse, tell, unit};
 use crate::config::{Config, Environment, Parsed, Run};
-use crate::v2_proxy::is_proxy;
 use peers::Topology;
 use report::Report;
 
@@ -32,7 +32,7 @@ mod settings;
 /// With an empty data directory and --join or --initial-cluster-state existing, checks that a new member can join
 /// without harming the cluster. This works before and after 'member add'.
 ///
-/// With --certs-dir, --join or --default-listen-all, also prints the equivalent etcd flags for a rollback.
+/// With --certs-dir, --join or --default-listen-all, also prints the equivalent etcd settings for a rollback.
 ///
 /// Exits with 0 if no errors were found and 1 otherwise.
 #[derive(Debug, Parser)]
@@ -43,6 +43,10 @@ pub(super) struct Args {
     /// Do not connect to the cluster's members
     #[arg(long)]
     offline: bool,
+    /// Read the settings of a systemd service. This needs root, so it does not check the permissions of the service's user
+    #[arg(long, value_name = "UNIT", num_args = 0..=1, require_equals = true, default_missing_value = "varve",
+        conflicts_with = "etcd_flags")]
+    service: Option<String>,
     /// The member's etcd flags, or --config-file PATH
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     etcd_flags: Vec<String>,
@@ -54,11 +58,32 @@ enum Format {
     Json,
 }
 
+impl Args {
+    /// This command without `--service` and the member's flags.
+    fn own_words(&self) -> Vec<String> {
+        let output = match self.output {
+            Format::Text => "--output=text",
+            Format::Json => "--output=json",
+        };
+        let words = ["preflight", output].into_iter();
+        let words = words.chain(self.offline.then_some("--offline"));
+        words.map(str::to_owned).collect()
+    }
+}
+
 pub(super) fn run(args: &[OsString]) -> ExitCode {
     let args: Args = match parse("varve preflight", &own_flags_first(args)) {
         Ok(args) => args,
         Err(status) => return status,
     };
+    if let Some(service) = &args.service {
+        let error = match unit::with_settings(service, &args.own_words()) {
+            Ok(mut command) => command.exec().into(),
+            Err(error) => error,
+        };
+        tell(&mut io::stderr(), &format!("varve preflight: {error}"));
+        return ExitCode::FAILURE;
+    }
     let mut report = Report::default();
     match Config::parse(&args.etcd_flags, &Environment::of_process()) {
         Ok(Parsed::Run(run)) => check(*run, &args, &mut report),
@@ -111,8 +136,10 @@ fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
             }
             "--offline" | "-offline" | "--offline=true" => own.push(OsString::from("--offline")),
             "--offline=false" => {}
-            "--help" | "-h" => own.push(arg),
-            text if text.starts_with("--output=") => own.push(arg),
+            "--help" | "-h" | "--service" => own.push(arg),
+            text if text.starts_with("--output=") || text.starts_with("--service=") => {
+                own.push(arg)
+            }
             text if text.starts_with("-output=") => own.push(OsString::from(format!("-{text}"))),
             _ => etcd.push(arg),
         }
@@ -128,7 +155,7 @@ fn check(run: Run, args: &Args, report: &mut Report) {
     } = run;
     configuration::check(&config, &warnings, report.section("configuration"));
     permissions::check(&config, report.section("permissions"));
-    let is_member = !is_proxy(&config);
+    let is_member = !config.is_proxy();
     let is_joining = is_member && joining::applies(&config);
     let stored = if is_joining {
         report.section("data").note(format!(

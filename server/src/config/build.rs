@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use varve_settings::flags::Flags;
 use varve_settings::identity::{self, Identity};
-use varve_settings::{ConfigError, ProxyMode, Warning, certs_dir};
+use varve_settings::{ConfigError, ProxyMode, Warning, certs_dir, protections};
 use varve_state::CompatVersion;
 use varve_state::InitialCluster;
 use varve_state::directory::layout::DataDir;
@@ -18,6 +18,7 @@ use super::auth;
 use super::cgroup;
 use super::choices::{AutoCompaction, FreelistKind, MetricsLevel};
 use super::discovery::{self, Discovery};
+use super::enforcement;
 use super::features;
 use super::http_proxy;
 use super::join;
@@ -40,6 +41,7 @@ pub(crate) fn build(
 ) -> Result<Config, ConfigError> {
     let mut has_shorthands = certs_dir::expand(&mut flags).map_err(invalid)?;
     has_shorthands |= default_listen_all(&mut flags).map_err(invalid)?;
+    protections::check(&flags)?;
     let features = features::read(&mut flags, warnings)?;
     let tracing = traces::read(&flags)?;
     let limits = limits::read(&flags)?;
@@ -72,8 +74,6 @@ pub(crate) fn build(
         || flags.discovery_fallback()
             && flags.discovery.as_ref().is_some_and(|url| !url.is_empty());
 
-    let client_cert_auth = flags.client_cert_auth();
-    let peer_client_cert_auth = flags.peer_client_cert_auth();
     let listen_peer_urls = flags.listen_peer_urls();
     let listen_client_urls = flags.listen_client_urls();
     let listen_client_http_urls = flags.listen_client_http_urls.take().unwrap_or_default();
@@ -95,7 +95,9 @@ pub(crate) fn build(
                 .map_err(|e| invalid(format!("{flag}: {e}")))?;
         }
     }
-    listening.check(&tls, (client_cert_auth, peer_client_cert_auth), warnings)?;
+    listening.check(&tls)?;
+    let is_proxy = http_proxy.applies(&data_dir, wal_dir.as_deref());
+    enforcement::check(&flags, &listening, is_proxy, warnings)?;
     check_advertised("--initial-advertise-peer-urls", &peer_urls)?;
     check_advertised("--advertise-client-urls", &client_urls)?;
     if listen_given && !advertise_given && !may_be_proxy {

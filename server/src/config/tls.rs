@@ -62,17 +62,11 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<Tls, Co
         client_cert_auth: flags.peer_client_cert_auth,
         skip_client_san_verification: flags.peer_skip_client_san_verification,
     };
-    let has_certs_dir = flags.certs_dir.as_ref().is_some_and(|dir| !dir.is_empty());
     let mut read_side = |given: &Given<'_>, auto: bool, whose: &str| {
         let files = given.files(&common)?;
         if auto && files.is_some() {
             let what = format!("ignoring {whose} auto TLS since certs given");
             warnings.push(Warning::Unwise(what));
-        } else if auto && given.restricts_access(has_certs_dir) {
-            warnings.push(Warning::Unwise(format!(
-                "{whose} auto TLS accepts connections without a certificate, despite the other TLS settings; \
-                 turn it off to authenticate {whose}s"
-            )));
         }
         Ok::<_, ConfigError>((auto && files.is_none(), files))
     };
@@ -130,17 +124,6 @@ fn common(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<TlsFiles, Config
 }
 
 impl Given<'_> {
-    fn restricts_access(&self, has_certs_dir: bool) -> bool {
-        let settings = [
-            self.trusted_ca.as_deref(),
-            self.crl.as_deref(),
-            self.allowed_cns,
-            self.allowed_hostnames,
-        ];
-        self.client_cert_auth.unwrap_or(has_certs_dir)
-            || settings.into_iter().flatten().any(|it| !it.is_empty())
-    }
-
     fn files(&self, common: &TlsFiles) -> Result<Option<TlsFiles>, ConfigError> {
         let path = |flag: &Option<String>| {
             flag.as_deref()
@@ -202,13 +185,8 @@ pub(super) struct Listening<'u> {
 }
 
 impl Listening<'_> {
-    /// A secure URL needs a certificate; one that is not ignores it, which somebody should know.
-    pub(super) fn check(
-        &self,
-        tls: &Tls,
-        (client_auth, peer_auth): (bool, bool),
-        warnings: &mut Vec<Warning>,
-    ) -> Result<(), ConfigError> {
+    /// A secure URL needs a certificate.
+    pub(super) fn check(&self, tls: &Tls) -> Result<(), ConfigError> {
         let has_client = tls.client.is_some() || tls.auto_client;
         let has_peer = tls.peer.is_some() || tls.auto_peer;
         let secure = |urls: &[Url]| urls.iter().find(|url| url.is_secure()).cloned();
@@ -218,7 +196,6 @@ impl Listening<'_> {
                     "TLS key/cert (--cert-file, --key-file) must be provided for client url {url} with HTTPS scheme"
                 )));
             }
-            warn(urls, "client", (has_client, client_auth), warnings);
         }
         if !has_client && secure(self.metrics).is_some() {
             return Err(invalid(
@@ -231,7 +208,6 @@ impl Listening<'_> {
                 "cannot listen on TLS for {url}: KeyFile and CertFile are not presented"
             )));
         }
-        warn(self.peer, "peer", (has_peer, peer_auth), warnings);
         if let Some(url) = self.client_http.iter().find(|http| {
             self.client
                 .iter()
@@ -242,27 +218,6 @@ impl Listening<'_> {
             )));
         }
         Ok(())
-    }
-}
-
-fn warn(urls: &[Url], whose: &str, (certificate, auth): (bool, bool), warnings: &mut Vec<Warning>) {
-    let flag = if whose == "peer" {
-        "--peer-client-cert-auth"
-    } else {
-        "--client-cert-auth"
-    };
-    for url in urls.iter().filter(|url| !url.is_secure()) {
-        let scheme = url.scheme().as_str();
-        if certificate {
-            warnings.push(Warning::Unwise(format!(
-                "scheme is {scheme} while key and cert files are present; ignoring key and cert files ({whose} url {url})"
-            )));
-        }
-        if auth {
-            warnings.push(Warning::Unwise(format!(
-                "scheme is {scheme} while {flag} is enabled; ignoring client cert auth for this URL ({url})"
-            )));
-        }
     }
 }
 

@@ -95,13 +95,15 @@ impl Settings {
     /// Parses the flags. Environment variables have no effect.
     pub(super) fn config(&self) -> Result<Run, StartError> {
         self.reject_process_flags()?;
-        // The parser would take it for unset, and the member would create a cluster.
-        if self
-            .flags
-            .get("join")
-            .is_some_and(|urls| urls.trim().is_empty())
-        {
-            return Err(invalid("invalid flags: --join is empty"));
+        // The parser would take these for unset, and the member would create a cluster or serve plaintext.
+        for flag in ["join", CERTS_DIR] {
+            if self
+                .flags
+                .get(flag)
+                .is_some_and(|value| value.trim().is_empty())
+            {
+                return Err(invalid(format!("invalid flags: --{flag} is empty")));
+            }
         }
         let mut flags = self.flags.clone();
         let data_dir = match &self.directory {

@@ -121,14 +121,16 @@ fn chain_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) ->
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     listener.set_nonblocking(true).unwrap();
     let port = listener.local_addr().unwrap().port();
-    let trust = if dir.join("ca.crt").exists() {
-        "--peer-trusted-ca-file=ca.crt"
+    // The system's roots verify only servers.
+    let has_ca = dir.join("ca.crt").exists();
+    let trust = if has_ca {
+        "--peer-client-cert-auth --peer-trusted-ca-file=ca.crt"
     } else {
         ""
     };
     let flags = format!(
         "--initial-cluster=a=https://{address}:{PEER_PORT},b=https://localhost:{port} \
-         --peer-cert-file=own.crt --peer-key-file=own.key --peer-client-cert-auth {trust}"
+         --peer-cert-file=own.crt --peer-key-file=own.key {trust}"
     );
     let mut process = spawn(program, dir, address, &flags);
     let accept = || listener.accept().ok();
@@ -145,6 +147,9 @@ fn chain_verdict(program: &Path, dir: &Path, address: Ipv4Addr, recipe: &str) ->
     };
     wait(&mut process, has_started).unwrap();
     let client = [&TLS12, &TLS13].map(|version| {
+        if !has_ca {
+            return false;
+        }
         assert!(
             !accepted_as_client(dir, "own.key", address, version),
             "accepted without its private key: {recipe}"

@@ -57,6 +57,7 @@ mod preflight;
 mod profiles;
 mod prometheus;
 mod proposals;
+mod protections;
 mod range_stream;
 mod raw;
 mod resources;

@@ -287,6 +287,10 @@ fn assert_queried_series_exist(version: &str) {
     let flags = vec![
         format!("--archive=file://{}", archive.path().display()),
         "--auto-tls".to_owned(),
+        format!(
+            "--listen-metrics-urls=https://{}:0",
+            varve_testkit::loopback_address()
+        ),
         format!("--compat-version={version}"),
     ];
     let (families, _) = scraped(Program { flags, ..binary() });

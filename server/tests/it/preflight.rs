@@ -183,11 +183,10 @@ fn every_unwritable_file_of_a_member_is_reported() {
 
         let fixtures = group.seats[0].data_dir.join("fixtures");
         fs::DirBuilder::new().mode(0o500).create(fixtures).unwrap();
-        for (flag, file) in [
-            ("--auto-tls", "fixtures/client/key.pem"),
-            ("--peer-auto-tls", "fixtures/peer/key.pem"),
-        ] {
-            expect(unprivileged(&group).arg(flag), 1, file);
+        for (flag, side) in [("--auto-tls", "client"), ("--peer-auto-tls", "peer")] {
+            let listen = format!("--listen-{side}-urls=https://127.0.0.1:0");
+            let file = format!("fixtures/{side}/key.pem");
+            expect(unprivileged(&group).args([flag, &listen]), 1, &file);
         }
     }
 }

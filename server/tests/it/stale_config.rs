@@ -11,10 +11,6 @@ use crate::harness::{CLIENT_PORT, Member, PEER_PORT, Program, scratch};
 /// Variables and flags that etcd 3.7 serves with, each with a setting that Varve reports as ignored.
 const STALE: &[&str] = &[
     "ETCD_ARCHIVE=etcd-v3.5.1.tar.gz",
-    "ETCD_ARCHIVE_KEEP=24h",
-    "ETCD_BACKEND=consul",
-    "ETCD_CONSOLE=/dev/tty1",
-    "ETCD_COMPAT_VERSION=v3",
     "ETCD_DEBUG=yes",
     "ETCD_PROXY=squid",
     "ETCD_EXPERIMENTAL_ENABLE_V2V3=/v2",
@@ -277,8 +273,6 @@ async fn a_member_serves_with_unused_broken_settings_and_no_limits() {
     member.start().stop();
     let flags = [
         "--initial-cluster=s1=",
-        "--cert-file=missing.crt",
-        "--key-file=missing.key",
         "--max-concurrent-streams=0",
         "--max-request-bytes=18446744073709551615",
     ];

@@ -56,7 +56,8 @@ pub(crate) fn config(endpoints: &[String], global: &Global) -> Config {
 
 /// The files of `--cert`, `--key` and `--cacert`, if there are any.
 fn tls(global: &Global) -> Option<TlsFiles> {
-    global.client_cert.as_ref().or(global.trusted_ca.as_ref())?;
+    let files = [&global.client_cert, &global.client_key, &global.trusted_ca];
+    files.into_iter().flatten().next()?;
     Some(TlsFiles {
         cert: global.client_cert.clone().unwrap_or_default(),
         key: global.client_key.clone().unwrap_or_default(),

@@ -151,6 +151,25 @@ fn offline_commands_accept_global_flags_and_reject_two_databases() {
 }
 
 #[test]
+fn a_misspelled_tls_variable_does_not_select_plaintext() {
+    let cases = [
+        (
+            "export ETCDCTL_CA_CERT=ca; ctl put k v 2>&1 | tail -1",
+            "Error: ETCDCTL_CA_CERT would have no effect on TLS; rename it to ETCDCTL_CACERT, or unset it\n",
+        ),
+        (
+            "export ETCDCTL_CERT_DIR=tls; ctl put k v || echo refused",
+            "refused\n",
+        ),
+        (
+            "export ETCDCTL_CA_FILE=ca; ctl put k v --insecure-transport",
+            "OK\n",
+        ),
+    ];
+    check(&Etcd::varve(), VARVECTL.as_ref(), VARVEUTL.as_ref(), &cases);
+}
+
+#[test]
 fn under_etcds_names_its_version_comes_first() {
     for (tool, argument, name, first) in [
         ("varve", "--version", "varve", "varve Version: "),

@@ -47,6 +47,41 @@ pub fn read(text: &str) -> Result<Settings, String> {
     Ok(settings)
 }
 
+/// Every value in the file with the dotted path of its key, including those that [`read`] skips or replaces.
+pub(super) fn all_keys(text: &str) -> Vec<(String, String)> {
+    let mut keys = Vec::new();
+    for document in yaml::documents(text) {
+        flatten("", &document, &mut keys);
+    }
+    keys
+}
+
+fn flatten(path: &str, value: &Value, keys: &mut Vec<(String, String)>) {
+    let text = match value {
+        Value::Map(entries) => {
+            let dot = if path.is_empty() { "" } else { "." };
+            for (key, value) in entries {
+                flatten(&format!("{path}{dot}{key}"), value, keys);
+            }
+            return;
+        }
+        Value::List(values) => match Texts.read(value) {
+            Ok(list) => list,
+            Err(_) => {
+                for value in values {
+                    flatten(path, value, keys);
+                }
+                return;
+            }
+        },
+        Value::Null => String::new(),
+        Value::Bool(value) => value.to_string(),
+        Value::Integer(number) => number.to_string(),
+        Value::Fraction(text) | Value::Text(text) => text.clone(),
+    };
+    keys.push((path.to_owned(), text));
+}
+
 impl Settings {
     /// Takes the entries of a block.
     fn take(&mut self, block: &str, entries: Vec<(String, Value)>) -> Result<(), String> {
@@ -78,6 +113,12 @@ impl Settings {
                 (Texts, Value::Text(list)) if known::is_own(flag) => list,
                 (Text, Value::Fraction(text)) if known::is_own(flag) => text,
                 (Text, Value::Integer(number)) if known::is_own(flag) => number.to_string(),
+                (Kind::Duration, Value::Integer(0)) => "0".to_owned(),
+                (Kind::Duration, Value::Integer(number)) => {
+                    return Err(format!(
+                        "{key}: {number} has no unit; add one, as in {number}s or {number}h, or remove the key to use the default"
+                    ));
+                }
                 (_, value) => match kind.read(&value) {
                     Ok(value) => value,
                     Err(what) if known::is_removed(flag) => {
@@ -159,9 +200,7 @@ impl Kind {
             (Count | Number | Self::Size, Value::Integer(number)) if fits(*number) => {
                 Ok(number.to_string())
             }
-            (Nanoseconds | Self::Duration, Value::Integer(number)) if fits(*number) => {
-                Ok(format!("{number}ns"))
-            }
+            (Nanoseconds, Value::Integer(number)) if fits(*number) => Ok(format!("{number}ns")),
             (Texts, Value::List(values)) => {
                 let texts = values.iter().filter(|value| **value != Value::Null);
                 let texts: Result<Vec<_>, _> = texts.map(|value| Text.read(value)).collect();

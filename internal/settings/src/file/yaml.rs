@@ -79,6 +79,20 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
     Ok(reader.root.unwrap_or(Value::Null))
 }
 
+/// Reads every document of `text`, up to the first error.
+pub(super) fn documents(text: &str) -> Vec<Value> {
+    let text = spacing::normalize(text);
+    let (mut reader, mut documents) = (Reader::default(), Vec::new());
+    let mut parser = Parser::new_from_str(&text);
+    while let Some(Ok((event, _))) = parser.next_event() {
+        if matches!(event, Event::StreamEnd) || reader.take(event).is_err() {
+            break;
+        }
+        documents.extend(reader.root.take());
+    }
+    documents
+}
+
 impl Reader {
     fn take(&mut self, event: Event<'_>) -> Result<(), String> {
         match event {

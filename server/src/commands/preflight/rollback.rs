@@ -1,6 +1,11 @@
-//! The etcd flags that replace `--certs-dir`, `--advertise-host`, `--join` and `--default-listen-all`.
+//! The etcd settings that replace `--certs-dir`, `--advertise-host`, `--join` and `--default-listen-all`.
+use serde_json::{Value, json};
+use varve_settings::declare::Declaration;
+use varve_settings::flags::DECLARATIONS;
 use varve_settings::is_removed;
+use varve_settings::syntax::{Kind, items};
 use varve_state::directory::shell;
+use varve_syntax::{parse_bool, parse_duration, parse_int, parse_uint};
 
 use super::report::Report;
 use crate::config::{Config, Url};
@@ -10,12 +15,6 @@ pub(super) fn report(config: &Config, report: &mut Report) {
     let Some(mut line) = config.etcd_command_line.clone() else {
         return;
     };
-    for key in &line.omitted_keys {
-        report.warning(format!(
-            "the flags omit the file's key {key}, which has no flag, so etcd would not apply it; if it \
-             restricts access, give etcd a file with these settings instead"
-        ));
-    }
     if !line.own_flags.is_empty() {
         let flags = line.own_flags.join(", --");
         report.note(format!("etcd has no equivalent of --{flags}"));
@@ -48,11 +47,63 @@ pub(super) fn report(config: &Config, report: &mut Report) {
             "what looks like a password is shown as xxxxx; restore it before you use the flags",
         );
     }
+    // Flags are preferred, because a release that lacks one rejects it, whereas it ignores an unknown key.
+    let only_key = words.iter().find_map(|word| {
+        let (setting, ..) = declared(word)?;
+        setting.key.as_ref().filter(|_| !setting.has_flag)
+    });
+    if let Some(key) = only_key {
+        return report_file(key, &words, report);
+    }
     report.note(
         "start etcd without ETCD_* variables or a configuration file; an older release rejects the flags that it lacks",
     );
     let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
     report.note(format!("equivalent etcd flags: {}", words.join(" ")));
+}
+
+/// Prints the settings as a configuration file in JSON, because `only_key` has no flag.
+fn report_file(only_key: &str, words: &[String], report: &mut Report) {
+    let mut file = json!({});
+    for word in words {
+        match declared(word) {
+            Some((setting, Some(key), value)) => {
+                *key.split('.').fold(&mut file, |block, key| &mut block[key]) =
+                    typed(setting.kind, value);
+            }
+            _ => report.note(format!("pass {} beside the file", quote(word))),
+        }
+    }
+    // etcd 3.4 and 3.5 expect a boolean here, and later releases ignore the key.
+    file["enable-v2"] = json!("this file needs etcd 3.6 or later");
+    report.note(format!(
+        "etcd has no flag for {only_key}, so start it with --config-file. Releases before 3.5.15 would ignore the allowed \
+         names in a file, so its enable-v2 makes 3.4 and 3.5 fail; for 3.5.15 or later, set that key to true or false"
+    ));
+    report.note(format!("equivalent etcd configuration file: {file}"));
+}
+
+/// The setting of `--name=value`, its key in the same spelling, and the value.
+fn declared(word: &str) -> Option<(&'static Declaration, Option<&'static str>, &str)> {
+    let (name, value) = word.strip_prefix("--")?.split_once('=')?;
+    DECLARATIONS.iter().find_map(|setting| {
+        let is_alias = setting.alias.as_deref() == Some(name);
+        let key = setting.alias_key.as_deref().filter(|_| is_alias);
+        (is_alias || setting.name == name).then(|| (setting, key.or(setting.key.as_deref()), value))
+    })
+}
+
+/// A flag's value with the type that etcd expects in a file.
+fn typed(kind: Kind, text: &str) -> Value {
+    let value = match kind {
+        Kind::Bool => parse_bool(text).map(Value::from),
+        Kind::Count => parse_uint::<u64>(text).map(Value::from),
+        Kind::Number | Kind::Size => parse_int(text).map(Value::from),
+        Kind::Nanoseconds => parse_duration(text).map(|time| json!(time.as_nanos())),
+        Kind::Texts => Ok(items(text).collect()),
+        Kind::Text | Kind::Duration | Kind::Mode | Kind::Block => Ok(text.into()),
+    };
+    value.unwrap_or_else(|_| text.into())
 }
 
 /// What the operator must change in a setting that Varve accepts, but some release of etcd does not.

@@ -112,15 +112,6 @@ fn invalid_limits_are_rejected_with_their_cause() {
 }
 
 #[test]
-fn unrelated_audit_variables_do_not_prevent_a_start() {
-    let variables = [
-        ("ETCD_AUDIT_LOG", "true"),
-        ("ETCD_AUDIT_LOG_MAX_FILES", "3"),
-    ];
-    assert_eq!(parse_with(&[], &variables).unwrap().limits.audit_log, None);
-}
-
-#[test]
 fn the_in_flight_default_follows_the_memory_limit() {
     let bytes = |given, limit| in_flight_bytes(given, || limit).unwrap();
     assert_eq!(bytes(None, None), 512 << 20);

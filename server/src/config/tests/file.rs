@@ -87,7 +87,8 @@ fn flags_and_variables_have_no_effect_beside_a_file_but_for_those_it_has_no_keys
 #[test]
 fn what_etcd_has_in_its_file_alone_is_taken() {
     let c = config(
-        "client-transport-security: {cert-file: c, key-file: k, allowed-cn: [a, b], skip-client-san-verification: true}",
+        "listen-client-urls: https://127.0.0.1:9\n\
+         client-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca, allowed-cn: [a, b], skip-client-san-verification: true}",
     );
     let tls = c.client_tls.unwrap();
     assert_eq!(tls.allowed_cns, ["a", "b"]);
@@ -173,7 +174,6 @@ fn varve_only_variables_apply_unless_the_file_or_a_flag_sets_them() {
         ("ETCD_AUDIT_LOG_MAX_FILES", "3"),
         ("ETCD_AUTO_REJOIN", "true"),
         ("ETCD_AUTO_REPAIR", "false"),
-        ("ETCD_BACKEND", "http://unrelated"),
     ];
     let Run { config, warnings } = beside(
         "audit-log: a.log\nauto-repair: true",

@@ -25,6 +25,7 @@ fn sample(setting: &Declaration) -> &'static str {
         ("feature-gates", _) => "LeaseCheckpoint=true",
         ("initial-cluster", _) => "default=http://127.0.0.1:7",
         ("initial-cluster-state", _) => "existing",
+        ("listen-client-urls" | "listen-peer-urls", _) => "https://127.0.0.1:7",
         ("limits-file", _) => "/dev/null",
         ("log-format", _) => "console",
         ("log-level", _) => "warn",
@@ -66,8 +67,10 @@ fn prerequisites(name: &str) -> &'static [&'static str] {
         }
         "enable-v2" => &["compat-version"],
         "experimental-enable-lease-checkpoint-persist" => &["feature-gates"],
-        "listen-client-urls" => &["advertise-client-urls"],
-        "peer-auto-tls" => &[],
+        "auto-tls" => &["listen-client-urls", "advertise-client-urls"],
+        "listen-client-urls" => &["advertise-client-urls", "auto-tls"],
+        "listen-peer-urls" => &["peer-auto-tls"],
+        "peer-auto-tls" => &["listen-peer-urls"],
         _ if name.starts_with("archive-") => &["archive"],
         _ if name.starts_with("audit-log-") => &["audit-log"],
         _ if name.starts_with("discovery-") => {
@@ -76,6 +79,7 @@ fn prerequisites(name: &str) -> &'static [&'static str] {
         _ if name.starts_with("distributed-") => &["enable-distributed-tracing"],
         _ if name.starts_with("join-") => &["join", "join-cert-file", "join-key-file"],
         _ if name.starts_with("peer-") => &[
+            "listen-peer-urls",
             "peer-cert-file",
             "peer-key-file",
             "peer-client-cert-file",
@@ -83,6 +87,8 @@ fn prerequisites(name: &str) -> &'static [&'static str] {
             "peer-trusted-ca-file",
         ],
         _ if name.starts_with("client-") || name.ends_with("-file") => &[
+            "listen-client-urls",
+            "advertise-client-urls",
             "cert-file",
             "key-file",
             "client-cert-file",

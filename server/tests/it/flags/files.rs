@@ -29,7 +29,7 @@ const LINES: &[&str] = &[
     "name: [a]",
     "name: {a: b}",
     "no-such: 1",
-    "client-transport-security: {no-such: 1}",
+    "socket-options: {no-such: 1}",
     "client-transport-security:",
     "client-transport-security: x",
     "peer-transport-security: x",

@@ -5,6 +5,7 @@ use super::parse::{complaint, message};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::tell;
 use crate::flags::Invocation;
+use crate::flags::spelling::{letters, typos};
 
 const PREFIX: &str = "ETCDCTL_";
 /// Variables that are no flags: the API that older releases choose by, and what `watch` reads itself.
@@ -14,6 +15,9 @@ const OTHERS: [&str; 3] = [
     "ETCDCTL_WATCH_RANGE_END",
 ];
 
+/// The flags that turn TLS on.
+const TLS_FLAGS: [&str; 4] = ["cacert", "cert", "certs-dir", "insecure-transport"];
+
 /// The variable of a flag: `--dial-timeout` is `ETCDCTL_DIAL_TIMEOUT`.
 pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
@@ -22,7 +26,7 @@ pub(crate) fn variable(flag: &str) -> String {
 /// Sets inherited flags from the environment.
 ///
 /// # Errors
-/// A command that connects to a cluster has both a flag and its variable set.
+/// A command that connects to a cluster has both a flag and its variable set, or would lose TLS to a misspelled variable.
 pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
     let is_offline = invocation.is_set("data-dir")
         || matches!(
@@ -35,6 +39,7 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
         .filter(|(name, value)| name.starts_with(PREFIX) && !value.is_empty())
         .collect();
     variables.sort_unstable();
+    let mut unknown = Vec::new();
     for (name, value) in variables {
         let mut named = flags
             .iter()
@@ -44,6 +49,7 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
                 tell(format_args!(
                     "Warning: unrecognized environment variable {name}"
                 ))?;
+                unknown.push(name);
             }
             continue;
         };
@@ -73,5 +79,28 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
             ))?;
         }
     }
-    Ok(())
+    if is_offline || TLS_FLAGS.iter().any(|flag| invocation.is_set(flag)) {
+        return Ok(());
+    }
+    unknown
+        .iter()
+        .try_for_each(|name| reject_misspelled_tls(name))
+}
+
+fn reject_misspelled_tls(name: &str) -> Result<(), Failure> {
+    let typed = letters(name.trim_start_matches(PREFIX));
+    // etcdctl's v2 commands had the names CA_FILE and CERT_FILE.
+    let typed = typed
+        .replace("cafile", "cacert")
+        .replace("certfile", "cert");
+    let meant = TLS_FLAGS
+        .iter()
+        .find(|flag| typos(&typed, &letters(flag)).is_some());
+    meant.map_or(Ok(()), |flag| {
+        let text = format!(
+            "{name} would have no effect on TLS; rename it to {}, or unset it",
+            variable(flag)
+        );
+        Err(Failure::new(Exit::Error, text))
+    })
 }

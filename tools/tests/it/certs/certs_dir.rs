@@ -378,7 +378,11 @@ fn explicit_flags_win() {
         ("c".into(), pki.path("tls/a.crt"))
     );
     assert!(peer.allowed_cns == ["x"] && peer.allowed_hostnames.is_empty());
-    assert!(config("--peer-auto-tls").peer_tls.is_none());
+    assert!(
+        config("--peer-auto-tls --peer-client-cert-auth=false")
+            .peer_tls
+            .is_none()
+    );
     let peer = config("--peer-cert-allowed-hostname=,").peer_tls.unwrap();
     assert_eq!(peer.allowed_hostnames, [MEMBER_HOST]);
     for (more, has_ca) in [
@@ -406,18 +410,18 @@ fn an_ignored_auto_tls_does_not_turn_off_authentication() {
 }
 
 #[test]
-fn one_variable_alone_is_not_meant_for_varve() {
+fn the_directorys_variable_needs_the_hosts() {
     let pki = Pki::new();
     pki.certs("create tls --member a=10.0.0.1");
     let (dir, host) = (
         ("ETCD_CERTS_DIR", "DIR"),
         ("ETCD_ADVERTISE_HOST", "10.0.0.1"),
     );
-    for variable in [dir, host] {
-        let Run { config, warnings } = pki.parse("", &[variable]).unwrap();
-        assert!(config.client_tls.is_none());
-        assert!(format!("{warnings:?}").contains(&format!("ignoring {}", variable.0)));
-    }
+    let Run { config, warnings } = pki.parse("", &[host]).unwrap();
+    assert!(config.client_tls.is_none());
+    assert!(format!("{warnings:?}").contains("ignoring ETCD_ADVERTISE_HOST"));
+    let error = pki.parse("", &[dir]).unwrap_err();
+    assert!(error.contains("ETCD_ADVERTISE_HOST is not set"), "{error}");
     for (line, variables) in [("", &[dir, host][..]), ("--certs-dir=DIR", &[host])] {
         let peer = pki.parse(line, variables).unwrap().config.peer_tls.unwrap();
         assert_eq!(peer.allowed_hostnames, [MEMBER_HOST]);

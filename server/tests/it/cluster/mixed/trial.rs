@@ -3,6 +3,7 @@ use std::process::Command;
 
 use varve_diagnosis::Metrics;
 
+use crate::certificates::Authority;
 use crate::cluster::changes::add;
 use crate::cluster::group::{Group, etcd, etcd_36, etcd_37, varve, wait_for};
 use crate::cluster::membership::put_row;
@@ -26,6 +27,14 @@ fn pair(voter: Program, flags: &[&str]) -> Group {
 fn start_voter(group: &mut Group) {
     group.start(0, &[0], "new");
     group.wait_healthy(0);
+}
+
+/// Makes a member of a [`secure`] group serve and advertise plaintext. Its TLS flags need a listener too.
+fn use_plaintext(group: &mut Group, seat: usize) {
+    let seat = &mut group.seats[seat];
+    seat.secures_clients = false;
+    let urls = format!("{},https://{}:2378", seat.client_url(), seat.address);
+    seat.flags.push(format!("--listen-client-urls={urls}"));
 }
 
 fn check_join(group: &Group) -> Command {
@@ -207,7 +216,7 @@ fn preflight_compares_tls_with_the_voters_tcp_urls() {
     const UNKNOWN: &str = "could not verify that the voters allow plaintext";
     let mut group = pair(varve("3.6"), &[]);
     secure(&mut group);
-    group.seats[LEARNER].secures_clients = false;
+    use_plaintext(&mut group, LEARNER);
     let https = group.seats[0].client_url();
     let socket = format!("unix://{}", group.dir.path().join("sock").display());
     group.seats[0].flags = vec![format!("--advertise-client-urls={https},{socket}")];
@@ -225,7 +234,7 @@ fn preflight_compares_tls_with_the_voters_tcp_urls() {
 fn preflight_finds_tls_in_a_url_that_only_etcd_accepts() {
     let mut group = pair(etcd_36().unwrap(), &[]);
     secure(&mut group);
-    group.seats[LEARNER].secures_clients = false;
+    use_plaintext(&mut group, LEARNER);
     let https = group.seats[0].client_url();
     group.seats[0].flags = vec![format!("--advertise-client-urls={https}?x")];
     start_voter(&mut group);
@@ -236,7 +245,7 @@ fn preflight_finds_tls_in_a_url_that_only_etcd_accepts() {
 fn preflight_of_a_stopped_learner_uses_the_voters_current_client_urls() {
     let mut group = pair(varve("3.6"), &[]);
     secure(&mut group);
-    group.seats[LEARNER].secures_clients = false;
+    use_plaintext(&mut group, LEARNER);
     start_voter(&mut group);
     add(&mut group, &[0], true, LEARNER);
     wait_gauge(&group, "etcd_server_is_learner", 1.0);
@@ -245,9 +254,13 @@ fn preflight_of_a_stopped_learner_uses_the_voters_current_client_urls() {
     let offline = expect(preflight(&group, LEARNER).arg("--offline"), 0, "settings");
     assert_eq!(offline.matches("not checked (--offline)").count(), 2);
 
-    let switch_tls = |group: &mut Group, is_on| {
+    let switch_tls = |group: &mut Group, is_on: bool| {
         group.seats[0].stop();
-        group.seats[0].secures_clients = is_on;
+        group.seats[0].secures_clients = true;
+        group.seats[0].flags.clear();
+        if !is_on {
+            use_plaintext(group, 0);
+        }
         group.restart(0);
     };
     switch_tls(&mut group, false);
@@ -320,16 +333,32 @@ fn preflight_rejects_harmful_settings_before_and_after_the_addition() {
 
 #[test]
 fn preflight_rejects_weaker_tls_restrictions() {
-    // The voter has no TLS listener, so it only displays these flags.
     let restrictions = [
         "--client-cert-allowed-hostname=a,b",
-        "--peer-cert-allowed-cn=a",
         "--peer-cert-allowed-hostname=a",
         "--client-crl-file=crl",
         "--peer-crl-file=crl",
         "--cipher-suites=TLS_AES_128_GCM_SHA256,TLS_AES_256_GCM_SHA384",
     ];
     let mut group = pair(varve("3.6"), &restrictions);
+    // The voter enforces them on additional listeners, and displays them on its plaintext ones.
+    let authority = Authority::new(&group.dir.path().join("ca"));
+    let issued = authority.issue("voter", 1, &[]);
+    let voter = &mut group.seats[0];
+    for (side, name, url, port) in [
+        ("", "client", voter.client_url(), 2378),
+        ("peer-", "peer", voter.peer_url(), 2381),
+    ] {
+        voter.flags.extend([
+            format!(
+                "--listen-{name}-urls={url},https://{}:{port}",
+                voter.address
+            ),
+            format!("--{side}cert-file={}", issued.cert),
+            format!("--{side}key-file={}", issued.key),
+            format!("--{side}trusted-ca-file={}", authority.ca()),
+        ]);
+    }
     start_voter(&mut group);
     let report = expect(&mut check_join(&group), 1, "could bypass");
     for flag in restrictions {

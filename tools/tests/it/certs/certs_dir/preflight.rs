@@ -61,7 +61,7 @@ fn preflight_prints_quoted_flags_also_for_a_file() {
     for part in [
         "flags: --snapshot-count=7 --listen-client-urls=",
         " --name=a --cert-file=tls/a.crt ",
-        "omit the file's key future",
+        "unknown configuration file key future",
     ] {
         assert!(report.contains(part), "{report}");
     }
@@ -102,7 +102,8 @@ fn preflight_completes_the_flags_and_names_those_that_etcd_may_reject() {
             "flags: --listen-client-urls=http://127.0.0.1:7 --memory-mlock=true ",
         ),
         (
-            "peer-transport-security: {allowed-cn: [a, b]}",
+            "listen-peer-urls: https://127.0.0.1:8\n\
+             peer-transport-security: {cert-file: c, key-file: k, trusted-ca-file: ca, allowed-cn: [a, b]}",
             "--peer-cert-allowed-cn: early releases",
         ),
     ];
@@ -217,33 +218,6 @@ fn every_etcd_starts_with_the_flags_for_leftover_keys() {
             drop(process);
             fs::remove_dir_all(pki.path("a.etcd")).unwrap();
         }
-    }
-}
-
-#[test]
-fn auto_tls_warns_if_it_overrides_authentication() {
-    let pki = Pki::new();
-    pki.certs("create tls --member a=127.0.0.1");
-    let own = "--certs-dir tls --advertise-host 127.0.0.1:7";
-    for (flags, expected) in [
-        ("--auto-tls --peer-auto-tls", [false, false]),
-        (own, [false, false]),
-        (
-            &format!("{own} --auto-tls --client-cert-auth=false"),
-            [false, false],
-        ),
-        (&format!("{own} --auto-tls"), [true, false]),
-        (&format!("{own} --peer-auto-tls"), [false, true]),
-        (
-            "--auto-tls --peer-auto-tls --client-cert-auth",
-            [true, false],
-        ),
-        ("--auto-tls --trusted-ca-file=tls/ca.crt", [true, false]),
-        ("--peer-auto-tls --peer-cert-allowed-cn=a", [false, true]),
-    ] {
-        let report = run_preflight(&pki, &format!("--offline {flags}"));
-        let warns = |whose| report.contains(&format!("{whose} auto TLS accepts connections"));
-        assert_eq!(["client", "peer"].map(warns), expected, "{flags}: {report}");
     }
 }
 

@@ -1,0 +1,208 @@
+//! A protection that any flag, variable or key asks for is in effect, or the member does not start.
+//!
+//! The readers of the sources skip much of their input, as etcd does: unknown names, repeated keys, and whatever a file
+//! overrides. This module does not depend on those rules. It collects every request from the raw input, and compares it
+//! with the final settings. A redundant request is therefore harmless. Only a flag that applies can overrule one.
+
+mod names;
+pub(crate) mod requests;
+
+use varve_syntax::parse_bool;
+
+use crate::argv::variable_of;
+use crate::declare::Declaration;
+use crate::error::ConfigError;
+use crate::flags::{Flags, declaration};
+use crate::syntax::{Kind, items};
+use requests::{Request, Source, Subject};
+
+/// The settings whose loss would weaken access control, encryption, the archive or a member's role.
+const PROTECTIONS: &[&str] = &[
+    "archive",
+    "archive-keep",
+    "archive-key-file",
+    "archive-lag",
+    "archive-max-bytes",
+    "audit-log",
+    "auto-tls",
+    "cert-file",
+    "certs-dir",
+    "cipher-suites",
+    "client-cert-allowed-cn",
+    "client-cert-allowed-hostname",
+    "client-cert-auth",
+    "client-crl-file",
+    "config-file",
+    "discovery-cacert",
+    "discovery-cert",
+    "host-whitelist",
+    "join",
+    "key-file",
+    "limits-file",
+    "listen-client-urls",
+    "listen-peer-urls",
+    "peer-auto-tls",
+    "peer-cert-allowed-cn",
+    "peer-cert-allowed-hostname",
+    "peer-cert-file",
+    "peer-client-cert-auth",
+    "peer-crl-file",
+    "peer-key-file",
+    "peer-trusted-ca-file",
+    "prefix-quota",
+    "serve-as-learner",
+    "tls-min-version",
+    "trusted-ca-file",
+    "user-rate-limit",
+];
+
+pub(crate) fn is_protection(flag: &str) -> bool {
+    PROTECTIONS.contains(&flag)
+}
+
+/// The error for a protection that would have no effect. `enforce` and `waive` are the two ways out.
+pub fn refusal(setting: &str, cause: &str, enforce: &str, waive: &str) -> ConfigError {
+    ConfigError::Invalid(format!(
+        "{setting} would have no effect, because {cause}. To enforce it, {enforce}. To run without it, {waive}"
+    ))
+}
+
+/// Fails on the first request that is not in effect. Call it after the shorthands are expanded.
+pub fn check(flags: &Flags) -> Result<(), ConfigError> {
+    let mut requests = flags.requests.iter();
+    let dropped = requests.find(|request| !is_in_effect(request, flags));
+    dropped.map_or(Ok(()), |request| Err(explain(request, flags)))
+}
+
+impl Flags {
+    /// Whether a switch is on, or another setting is not empty.
+    pub fn is_on(&self, name: &str) -> bool {
+        let is_switch = declaration(name).is_some_and(|setting| setting.kind == Kind::Bool);
+        self.applied.get(name).is_some_and(|value| {
+            if is_switch {
+                parse_bool(value) == Ok(true)
+            } else {
+                items(value).next().is_some()
+            }
+        })
+    }
+
+    /// Whether a switch is explicitly off.
+    pub fn is_off(&self, name: &str) -> bool {
+        self.applied.get(name).map(parse_bool) == Some(Ok(false))
+    }
+
+    /// A setting's name as the operator has written it, or would write it: its flag, its variable or its key.
+    pub fn spell(&self, name: &str) -> String {
+        let is_typed = self.overrides.iter().any(|flag| flag == name);
+        match declaration(name).and_then(|setting| setting.key.as_ref()) {
+            Some(key) if self.from_file && !is_typed => key.clone(),
+            _ if !self.from_file && self.inherited.contains(name) => variable_of(name),
+            _ => format!("--{name}"),
+        }
+    }
+}
+
+fn is_in_effect(request: &Request, flags: &Flags) -> bool {
+    let name = match request.subject {
+        Subject::Setting(setting) => setting.name.as_str(),
+        Subject::Unknown => return false,
+        Subject::UnknownOfArchive => return !flags.is_on("archive"),
+    };
+    let (asked, applied) = (
+        request.value.as_str(),
+        flags.applied.get(name).unwrap_or_default(),
+    );
+    let side = if name.starts_with("peer-") {
+        "peer-"
+    } else {
+        ""
+    };
+    let side_has = |name: &str| flags.is_on(&format!("{side}{name}"));
+    let has_tls = ["cert-file", "auto-tls", "peer-cert-file", "peer-auto-tls"]
+        .into_iter()
+        .any(|name| flags.is_on(name));
+    let is_tls_13 = flags.applied.get("tls-min-version") == Some("TLS1.3");
+    let is_secure = |urls: &str| urls.contains("https:") || urls.contains("unixs:");
+    let is_limited = |hosts: &str| !hosts.is_empty() && items(hosts).all(|host| host != "*");
+    match name.strip_prefix(side).unwrap_or(name) {
+        "auto-tls" => flags.is_on(name) || side_has("cert-file"),
+        "cert-file" | "key-file" => flags.is_on(name),
+        // A CA bundle requires certificates too.
+        "client-cert-auth" => flags.is_on(name) || side_has("trusted-ca-file"),
+        // Start scripts use this name for the directory of the files that they pass with etcd's flags.
+        "certs-dir" => {
+            let covers_peers =
+                flags.is_on("peer-trusted-ca-file") || !flags.is_on("listen-peer-urls");
+            flags.is_on(name) || flags.is_on("trusted-ca-file") && covers_peers
+        }
+        "cipher-suites" => flags.is_on(name) || is_tls_13 || !has_tls,
+        "tls-min-version" => !asked.ends_with('3') || is_tls_13 || !has_tls,
+        "config-file" => flags.from_file,
+        "discovery-cacert" | "discovery-cert" => {
+            flags.is_on(name) || !flags.is_on("discovery-endpoints")
+        }
+        "host-whitelist" => !is_limited(asked) || is_limited(applied),
+        "listen-client-urls" | "listen-peer-urls" => !is_secure(asked) || is_secure(applied),
+        // The CA and the host name from `--certs-dir` do not stand in for others.
+        _ => flags.is_on(name) && (!flags.implied.contains(name) || asked == applied),
+    }
+}
+
+fn explain(request: &Request, flags: &Flags) -> ConfigError {
+    let (cause, enforce) = match request.subject {
+        Subject::Setting(setting) => diagnose(&request.source, setting, flags),
+        Subject::Unknown | Subject::UnknownOfArchive => (
+            "no setting has that name",
+            "correct the name (see varve --help)".to_owned(),
+        ),
+    };
+    let (source, waive) = match &request.source {
+        Source::Flag(name) => (format!("--{name}"), "remove the flag"),
+        Source::Variable(name) => (name.clone(), "unset the variable"),
+        Source::Key(path) => (
+            format!(
+                "the key {path} in {}",
+                flags.config_file.as_deref().unwrap_or_default()
+            ),
+            "remove the key",
+        ),
+    };
+    refusal(&source, cause, &enforce, waive)
+}
+
+/// Why a request has no effect, and how to enforce it.
+fn diagnose(source: &Source, setting: &Declaration, flags: &Flags) -> (&'static str, String) {
+    let (name, variable) = (&setting.name, variable_of(&setting.name));
+    let key = setting
+        .key
+        .as_deref()
+        .map(|key| match key.rsplit_once('.') {
+            Some((block, key)) => format!("{key} in the block {block}"),
+            None => format!("the top-level key {key}"),
+        });
+    let enforce = match key {
+        Some(key) if flags.from_file => format!("set {key}"),
+        Some(key) if !setting.has_flag => format!("use --config-file, with {key}"),
+        None if flags.from_file => {
+            format!("use flags or variables instead of the file, which has no key for --{name}")
+        }
+        _ => format!("set {variable}"),
+    };
+    let is_key = |path: &str| setting.key.iter().any(|key| key.eq_ignore_ascii_case(path));
+    match source {
+        Source::Key(path) if is_key(path) => (
+            "only the last copy of a key or a block counts, and only the first YAML document",
+            "merge the copies".to_owned(),
+        ),
+        Source::Key(_) => ("it is misspelled or misplaced", enforce),
+        Source::Variable(given) if *given != variable || !setting.has_flag => {
+            ("no setting has that variable", enforce)
+        }
+        Source::Variable(_) if name == "certs-dir" && !flags.is_on("advertise-host") => (
+            "ETCD_ADVERTISE_HOST is not set",
+            "set that too, or pass --certs-dir as a flag".to_owned(),
+        ),
+        Source::Flag(_) | Source::Variable(_) => ("the configuration file overrides it", enforce),
+    }
+}

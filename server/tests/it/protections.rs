@@ -1,0 +1,111 @@
+//! A protection that the user asked for is enforced, or the server does not start.
+mod combinations;
+mod listeners;
+mod sources;
+
+use std::path::Path;
+use std::process::Command;
+
+use varve_server::{Config, Environment, Parsed, Run};
+
+use crate::harness::scratch;
+
+/// A member's flags, variables and configuration file.
+#[derive(Clone, Debug, Default)]
+struct Settings {
+    args: Vec<String>,
+    variables: Vec<(String, String)>,
+    file: Option<String>,
+}
+
+impl Settings {
+    /// A word with a dash in front is a flag, and any other `NAME=value` is a variable. An empty file is no file.
+    fn new(words: &str, file: &str) -> Self {
+        let mut settings = Self {
+            file: Some(file.to_owned()).filter(|text| !text.is_empty()),
+            ..Self::default()
+        };
+        for word in words.split_whitespace() {
+            match word.split_once('=').filter(|_| !word.starts_with('-')) {
+                Some((name, value)) => settings.variables.push((name.into(), value.into())),
+                None => settings.args.push(word.to_owned()),
+            }
+        }
+        settings
+    }
+
+    /// Writes the file to `dir`, and returns all arguments.
+    fn write(&self, dir: &Path) -> Vec<String> {
+        let flag = self.file.as_ref().map(|text| {
+            let path = dir.join("etcd.yml");
+            std::fs::write(&path, text).unwrap();
+            format!("--config-file={}", path.display())
+        });
+        flag.into_iter().chain(self.args.clone()).collect()
+    }
+
+    fn parse(&self, dir: &Path) -> Result<Run, String> {
+        let environment = Environment {
+            variables: self.variables.clone(),
+            default_host: None,
+        };
+        match Config::parse(&self.write(dir), &environment).map_err(|error| error.to_string())? {
+            Parsed::Run(run) => Ok(*run),
+            other => panic!("{other:?}"),
+        }
+    }
+
+    fn command(&self, dir: &Path, subcommand: &[&str]) -> Command {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_varve"));
+        command.args(subcommand).args(self.write(dir));
+        command.current_dir(dir).env_clear();
+        command.envs(self.variables.clone());
+        command
+    }
+}
+
+#[track_caller]
+fn accepted(words: &str, file: &str) -> Config {
+    match Settings::new(words, file).parse(scratch().path()) {
+        Ok(run) => run.config,
+        Err(error) => panic!("{words}\n{file}\n{error}"),
+    }
+}
+
+#[track_caller]
+fn error(words: &str, file: &str) -> String {
+    match Settings::new(words, file).parse(scratch().path()) {
+        Ok(_) => panic!("accepted: {words}\n{file}"),
+        Err(error) => error,
+    }
+}
+
+/// Asserts that the error has each of `parts`, and both ways out.
+#[track_caller]
+fn refused(words: &str, file: &str, parts: &[&str]) {
+    let error = error(words, file);
+    for part in parts
+        .iter()
+        .chain(&["To enforce it, ", "To run without it, "])
+    {
+        assert!(
+            error.contains(part),
+            "{words}\n{file}\n{part:?} is not in: {error}"
+        );
+    }
+}
+
+/// Makes `dir/tls` a directory for `--certs-dir`. The certificate of the member `a` is its own CA.
+fn certs_dir(dir: &Path, host: &str) -> String {
+    let hosts = [host, "127.0.0.1", varve_tls::directory::MEMBER_HOST];
+    let params = rcgen::CertificateParams::new(hosts.map(str::to_owned)).unwrap();
+    let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
+    let certificate = params.self_signed(&key).unwrap().pem();
+    let dir = dir.join("tls");
+    std::fs::create_dir(&dir).unwrap();
+    std::fs::write(dir.join("a.key"), key.serialize_pem()).unwrap();
+    for name in ["a.crt", "ca.crt"] {
+        std::fs::write(dir.join(name), &certificate).unwrap();
+    }
+    dir.display().to_string()
+}

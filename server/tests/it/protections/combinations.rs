@@ -1,0 +1,218 @@
+//! Every combination of one side's TLS settings, from every source, either refuses to start or requires a certificate.
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
+use varve_testkit::{ClusterPermit, HttpRequest, loopback_address};
+use varve_tls::TlsFiles;
+use varve_tls::directory::MEMBER_HOST;
+
+use super::{Settings, certs_dir};
+use crate::client::block_on;
+use crate::commands::Process;
+use crate::harness::{CLIENT_PORT, PEER_PORT, scratch};
+
+#[derive(Clone, Copy, PartialEq)]
+enum Source {
+    Flag,
+    Variable,
+    MisspelledVariable,
+    Key,
+    /// At the top level, under the flag's name.
+    KeyOutsideBlock,
+    MisspelledKey,
+    /// In a copy of the block that a later one replaces.
+    ReplacedBlock,
+}
+
+/// The source of the URLs and the certificate, and the source of the settings that ask for authentication.
+const SOURCES: [(Source, Source); 12] = [
+    (Source::Flag, Source::Flag),
+    (Source::Flag, Source::Variable),
+    (Source::Flag, Source::Key),
+    (Source::Variable, Source::Variable),
+    (Source::Variable, Source::MisspelledVariable),
+    (Source::Variable, Source::Key),
+    (Source::Key, Source::Flag),
+    (Source::Key, Source::Variable),
+    (Source::Key, Source::Key),
+    (Source::Key, Source::KeyOutsideBlock),
+    (Source::Key, Source::MisspelledKey),
+    (Source::Key, Source::ReplacedBlock),
+];
+
+/// Collects settings, and sorts the keys into their blocks.
+#[derive(Default)]
+struct Writer {
+    settings: Settings,
+    replaced: String,
+    top: String,
+    block: String,
+}
+
+impl Writer {
+    /// `in_block` is the key within the side's block, for a setting that belongs there.
+    fn add(&mut self, source: Source, flag: &str, in_block: Option<&str>, value: &str) {
+        let misspell = |name: &str| format!("{}{}", &name[..3], &name[4..]);
+        let variable = |name: &str| format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
+        let Settings {
+            args, variables, ..
+        } = &mut self.settings;
+        let (text, key) = match (source, in_block) {
+            (Source::Flag, _) => return args.push(format!("--{flag}={value}")),
+            (Source::Variable, _) => return variables.push((variable(flag), value.into())),
+            (Source::MisspelledVariable, _) => {
+                return variables.push((variable(&misspell(flag)), value.into()));
+            }
+            (Source::Key, Some(key)) => (&mut self.block, format!("  {key}")),
+            (Source::MisspelledKey, Some(key)) => (&mut self.block, format!("  {}", misspell(key))),
+            (Source::MisspelledKey, None) => (&mut self.top, misspell(flag)),
+            (Source::ReplacedBlock, key) => {
+                (&mut self.replaced, format!("  {}", key.unwrap_or(flag)))
+            }
+            (Source::Key | Source::KeyOutsideBlock, _) => (&mut self.top, flag.to_owned()),
+        };
+        writeln!(text, "{key}: {value}").unwrap();
+    }
+
+    fn finish(self, side: &str) -> Settings {
+        let Self {
+            settings,
+            replaced,
+            top,
+            block,
+        } = self;
+        let has_file = [&replaced, &top, &block]
+            .iter()
+            .any(|text| !text.is_empty());
+        let name = format!("{side}-transport-security");
+        let file = has_file.then(|| format!("{top}{name}:\n{replaced}{name}:\n{block}"));
+        Settings { file, ..settings }
+    }
+}
+
+/// Each combination in which some setting asks for certificates from `side`.
+fn combinations(side: &str, address: Ipv4Addr, tls: &str) -> Vec<Settings> {
+    let prefix = if side == "peer" { "peer-" } else { "" };
+    let [cert, key, ca] = ["a.crt", "a.key", "ca.crt"].map(|name| format!("{tls}/{name}"));
+    let mut all = Vec::new();
+    for (base, source) in SOURCES {
+        for bits in 0..1 << 7 {
+            let [
+                is_https,
+                has_cert,
+                is_auto,
+                has_auth,
+                has_ca,
+                has_names,
+                has_dir,
+            ] = std::array::from_fn(|bit| bits >> bit & 1 == 1);
+            if !(has_auth || has_ca || has_names || has_dir) {
+                continue;
+            }
+            let mut writer = Writer::default();
+            for (whose, port, advertise) in [
+                ("client", CLIENT_PORT, "advertise-client-urls"),
+                ("peer", PEER_PORT, "initial-advertise-peer-urls"),
+            ] {
+                let is_secure = if whose == side { is_https } else { has_dir };
+                let scheme = if is_secure { "https" } else { "http" };
+                for flag in [&format!("listen-{whose}-urls"), advertise] {
+                    writer.add(base, flag, None, &format!("{scheme}://{address}:{port}"));
+                }
+            }
+            writer.add(base, "name", None, "a");
+            for (is_set, source, name, value) in [
+                (has_cert, base, "cert-file", &*cert),
+                (has_cert, base, "key-file", &key),
+                (is_auto, base, "auto-tls", "true"),
+                (has_auth, source, "client-cert-auth", "true"),
+                (has_ca, source, "trusted-ca-file", &ca),
+            ] {
+                if is_set {
+                    writer.add(source, &format!("{prefix}{name}"), Some(name), value);
+                }
+            }
+            if has_names {
+                let flag = format!("{side}-cert-allowed-hostname");
+                writer.add(source, &flag, Some("allowed-hostname"), MEMBER_HOST);
+            }
+            if has_dir {
+                writer.add(source, "certs-dir", None, tls);
+            }
+            all.push(writer.finish(side));
+        }
+    }
+    all
+}
+
+fn is_served(address: Ipv4Addr, port: u16, files: TlsFiles) -> bool {
+    let files = TlsFiles {
+        skip_server_verification: true,
+        ..files
+    };
+    let mut response = Vec::new();
+    let exchange = async {
+        let socket = TcpStream::connect((address, port)).await?;
+        let mut stream = files.client().unwrap().connect("localhost", socket).await?;
+        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
+        stream.read_to_end(&mut response).await
+    };
+    drop(block_on(exchange));
+    String::from_utf8_lossy(&response).contains("etcdserver")
+}
+
+fn check(side: &str, port: u16) {
+    let (_permit, dir, address) = (ClusterPermit::acquire(), scratch(), loopback_address());
+    let tls = certs_dir(dir.path(), &address.to_string());
+    let mut distinct = BTreeMap::new();
+    for settings in combinations(side, address, &tls) {
+        if let Ok(run) = settings.parse(dir.path()) {
+            let config = run.config;
+            let listener = match side {
+                "client" => (
+                    config.listen_client_urls,
+                    config.client_tls,
+                    config.auto_tls,
+                ),
+                _ => (
+                    config.listen_peer_urls,
+                    config.peer_tls,
+                    config.peer_auto_tls,
+                ),
+            };
+            distinct.entry(format!("{listener:?}")).or_insert(settings);
+        }
+    }
+    assert!(distinct.len() >= 4, "{distinct:#?}");
+    for settings in distinct.values() {
+        let home = scratch();
+        let mut server = Process::run(home.path(), &mut settings.command(home.path(), &[]));
+        server.wait_for("ready to serve client requests");
+        let member = TlsFiles {
+            cert: Path::new(&tls).join("a.crt"),
+            key: Path::new(&tls).join("a.key"),
+            ..TlsFiles::default()
+        };
+        let plain = HttpRequest::get("/version").send((address, port));
+        let served = [
+            plain.is_ok_and(|response| response.status() == 200),
+            is_served(address, port, TlsFiles::default()),
+            is_served(address, port, member),
+        ];
+        assert_eq!(served, [false, false, true], "{settings:#?}");
+    }
+}
+
+#[test]
+fn a_member_refuses_to_start_or_rejects_a_client_without_a_certificate() {
+    check("client", CLIENT_PORT);
+}
+
+#[test]
+fn a_member_refuses_to_start_or_rejects_a_peer_without_a_certificate() {
+    check("peer", PEER_PORT);
+}

@@ -1,0 +1,158 @@
+//! TLS settings that no listener would enforce.
+use varve_server::Server;
+
+use super::{Settings, accepted, certs_dir, refused};
+use crate::harness::scratch;
+use crate::preflight::expect;
+
+const HTTPS: &str =
+    "--listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://127.0.0.1:1";
+const PEER_HTTPS: &str = "--listen-peer-urls=https://127.0.0.1:2";
+const CERT: &str = "--cert-file=c --key-file=k";
+const PEER_CERT: &str = "--peer-cert-file=c --peer-key-file=k";
+
+#[test]
+fn a_refusal_names_the_setting_as_it_was_written() {
+    for (words, parts) in [
+        (
+            format!("{CERT} --trusted-ca-file=ca"),
+            [
+                "--trusted-ca-file would",
+                "--listen-client-urls has no https",
+            ],
+        ),
+        (CERT.to_owned(), ["--cert-file would", "has no https"]),
+        (
+            "ETCD_PEER_AUTO_TLS=true".to_owned(),
+            ["ETCD_PEER_AUTO_TLS would", "--listen-peer-urls"],
+        ),
+        (
+            format!("{HTTPS} --auto-tls --client-cert-auth"),
+            ["--client-cert-auth would", "replace --auto-tls"],
+        ),
+        (
+            format!("{HTTPS} {CERT} --client-cert-auth"),
+            ["any public CA", "set --trusted-ca-file"],
+        ),
+        (
+            format!("{HTTPS} {CERT} --client-crl-file=crl"),
+            ["--client-crl-file would", "set --trusted-ca-file"],
+        ),
+        (
+            format!(
+                "{PEER_HTTPS} {PEER_CERT} ETCD_PEER_CLIENT_CERT_AUTH=1 --peer-cert-allowed-cn=a"
+            ),
+            [
+                "ETCD_PEER_CLIENT_CERT_AUTH would",
+                "set --peer-trusted-ca-file",
+            ],
+        ),
+        // These leave the default gRPC listener open.
+        (
+            format!("{CERT} --trusted-ca-file=ca --listen-metrics-urls=https://127.0.0.1:3"),
+            ["--trusted-ca-file", "no https"],
+        ),
+        (
+            format!("{CERT} --trusted-ca-file=ca --listen-client-http-urls=https://127.0.0.1:3"),
+            ["--trusted-ca-file", "no https"],
+        ),
+        (
+            format!("--proxy=on {CERT} --trusted-ca-file=ca --client-cert-auth"),
+            ["--client-cert-auth", "no https"],
+        ),
+    ] {
+        refused(&words, "", &parts);
+    }
+    let file = "peer-transport-security: {client-cert-auth: true}";
+    refused(
+        "",
+        file,
+        &[
+            "peer-transport-security.client-cert-auth would",
+            "because listen-peer-urls",
+        ],
+    );
+}
+
+#[test]
+fn settings_that_are_enforced_or_ask_for_nothing_start() {
+    for words in [
+        format!("{HTTPS} {CERT}"),
+        format!("{HTTPS} --auto-tls {PEER_HTTPS} --peer-auto-tls"),
+        format!(
+            "{HTTPS} {CERT} --trusted-ca-file=ca --listen-client-urls=http://127.0.0.1:1,https://127.0.0.1:1"
+        ),
+        format!(
+            "{PEER_CERT} --peer-trusted-ca-file=ca --listen-peer-urls=http://127.0.0.1:2,https://127.0.0.1:2"
+        ),
+        format!("{CERT} --listen-metrics-urls=https://127.0.0.1:3"),
+        format!("--proxy=on {CERT} --trusted-ca-file=ca {PEER_CERT} --peer-client-cert-auth"),
+        "--client-cert-auth=false --trusted-ca-file= --auto-tls=false --tls-min-version=TLS1.3"
+            .to_owned(),
+    ] {
+        accepted(&words, "");
+    }
+}
+
+#[test]
+fn only_an_explicit_switch_exempts_a_side_from_certs_dir() {
+    let dir = scratch();
+    let own = format!(
+        "--certs-dir={} --advertise-host=127.0.0.1",
+        certs_dir(dir.path(), "a")
+    );
+    for slip in ["--auto-tls", "--listen-client-urls=http://127.0.0.1:1"] {
+        let parts = ["--certs-dir would", "set --client-cert-auth to false"];
+        refused(&format!("{own} {slip}"), "", &parts);
+        let config = accepted(&format!("{own} {slip} --client-cert-auth=false"), "");
+        assert!(config.peer_tls.unwrap().client_cert_auth);
+    }
+    // etcd's sample file has these keys.
+    let sample = "listen-client-urls: http://localhost:2379\nlisten-peer-urls: http://localhost:2380\n\
+        client-transport-security: {client-cert-auth: false}\npeer-transport-security: {client-cert-auth: false}";
+    refused(&own, sample, &["--certs-dir would"]);
+}
+
+#[test]
+fn a_proxys_exemption_does_not_apply_to_a_members_directory() {
+    let dir = scratch();
+    std::fs::create_dir(dir.path().join("member")).unwrap();
+    let words = format!(
+        "--proxy=on --peer-client-cert-auth --data-dir={}",
+        dir.path().display()
+    );
+    refused(&words, "", &["--peer-client-cert-auth"]);
+}
+
+#[test]
+fn every_way_to_start_refuses() {
+    let dir = scratch();
+    let text = "--client-cert-auth would have no effect";
+    let settings = Settings::new("--client-cert-auth", "");
+    expect(
+        &mut settings.command(dir.path(), &["preflight", "--offline"]),
+        1,
+        text,
+    );
+    let builder = Server::builder().temporary();
+    for (builder, text) in [
+        (builder.clone().flag("client-cert-auth", true), text),
+        (builder.certs_dir(""), "--certs-dir is empty"),
+    ] {
+        let error = builder.start().unwrap_err().to_string();
+        assert!(error.contains(text), "{error}");
+    }
+    for words in [
+        "--client-crl-file=crl --auto-tls",
+        "--client-crl-file=crl --cacert=ca --cert-file=c --key-file=k",
+        "--listen-addr=unixs://socket",
+    ] {
+        // Without the refusal, the proxy would fail on this address instead of listening.
+        let proxy = ["grpc-proxy", "start", "--metrics-addr=http://:x"];
+        expect(
+            &mut Settings::new(words, "").command(dir.path(), &proxy),
+            1,
+            "would have no effect",
+        );
+    }
+}

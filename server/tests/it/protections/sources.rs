@@ -1,0 +1,304 @@
+//! Protections that their source would drop or misread.
+use std::time::Duration;
+
+use super::{Settings, accepted, certs_dir, error, refused};
+use crate::harness::scratch;
+
+const ARCHIVE: &str = "ETCD_ARCHIVE=file:///archive";
+/// TLS without authentication on both sides. The peers' block is last.
+const TLS: &str = "listen-client-urls: https://127.0.0.1:1\nlisten-peer-urls: https://127.0.0.1:2\n\
+    client-transport-security: {cert-file: c, key-file: k}\npeer-transport-security:\n  cert-file: c\n  key-file: k\n";
+
+/// The same, with authentication of clients.
+fn client_mtls() -> String {
+    TLS.replace("key-file: k}", "key-file: k, trusted-ca-file: ca}")
+}
+
+#[test]
+fn a_key_that_has_no_effect_is_refused() {
+    for (keys, parts) in [
+        (
+            "client-cert-auth: true",
+            [
+                "the key client-cert-auth in",
+                "in the block client-transport-security",
+            ],
+        ),
+        (
+            "  ca-file: ca",
+            [
+                "peer-transport-security.ca-file",
+                "set trusted-ca-file in the block peer-",
+            ],
+        ),
+        (
+            "  require-certs: true",
+            [
+                "peer-transport-security.require-certs",
+                "no setting has that name",
+            ],
+        ),
+        (
+            "  crl-file: crl",
+            ["crl-file", "no key for --peer-crl-file"],
+        ),
+        (
+            "per-transport-security: {trusted_ca_file: ca}",
+            ["trusted_ca_file", "block peer-"],
+        ),
+        ("tls: {ca: ca}", ["tls.ca", "no setting has that name"]),
+        (
+            "etcd: {certsDir: tls}",
+            ["etcd.certsDir", "the top-level key certs-dir"],
+        ),
+        (
+            "  trusted-ca-file: ca\n  trusted-ca-file:",
+            ["trusted-ca-file", "only the last copy"],
+        ),
+        (
+            "---\narchive: file:///archive",
+            ["the key archive in", "first YAML document"],
+        ),
+        (
+            "tls-min-verison: TLS1.3",
+            ["tls-min-verison", "key tls-min-version"],
+        ),
+        (
+            "archive: file:///archive\narchive-keyfile: key",
+            ["archive-keyfile", "key archive-key-file"],
+        ),
+        (
+            "archive-retention: 30d",
+            ["archive-retention", "no setting has that name"],
+        ),
+    ] {
+        refused("", &format!("{TLS}{keys}"), &parts);
+    }
+    // It may have been meant for the block above it.
+    refused(
+        "",
+        &format!("{}trusted-ca-file: ca", client_mtls()),
+        &["block peer-"],
+    );
+}
+
+#[test]
+fn a_flag_or_variable_that_has_no_effect_is_refused() {
+    for (words, part) in [
+        (
+            "--peer-trusted-ca-file=ca",
+            "the configuration file overrides it",
+        ),
+        ("ETCD_CLIENT_CRL_FILE=crl", "no key for --client-crl-file"),
+        ("ETCD_HOST_WHITELIST=a", "key host-whitelist"),
+    ] {
+        refused(
+            words,
+            &client_mtls(),
+            &[words.split_once('=').unwrap().0, part],
+        );
+    }
+    refused(ARCHIVE, "archive: ''", &["ETCD_ARCHIVE would"]);
+    refused(
+        "--listen-client-urls=https://127.0.0.1:1",
+        "name: a",
+        &["--listen-client-urls would"],
+    );
+    for (words, part) in [
+        ("ETCD_CERTS_DIR=tls", "ETCD_ADVERTISE_HOST is not set"),
+        ("ETCD_CERT_DIR=tls", "set ETCD_CERTS_DIR"),
+        ("VARVE_CERTS_DIR=tls", "set ETCD_CERTS_DIR"),
+        ("ECTD_CLIENT_CERT_AUTH=yes", "set ETCD_CLIENT_CERT_AUTH"),
+        ("ETCD_PEER_CA_FILE=ca", "set ETCD_PEER_TRUSTED_CA_FILE"),
+        ("ETCD_CLIENT_CERT_ALLOWED_CN=a", "use --config-file"),
+        ("ETCD_CONFIGFILE=etcd.yml", "set ETCD_CONFIG_FILE"),
+        ("ETCD_SERVE_AS_LERNER=true", "set ETCD_SERVE_AS_LEARNER"),
+        ("ETCD_ARCHIVE_KEY_FILE=key", "ETCD_ARCHIVE is not set"),
+        (
+            "ETCD_ARCHIVE_KEY=key ETCD_ARCHIVE=file:///a",
+            "set ETCD_ARCHIVE_KEY_FILE",
+        ),
+        (
+            "ETCD_ARCHIVE_RETENTION=30d ETCD_ARCHIVE=file:///a",
+            "no setting has that name",
+        ),
+        ("--config=etcd.yml", "use --config-file"),
+        (
+            "--trusted-ca-file=ca --name --client-cert-auth",
+            "the value of --name",
+        ),
+    ] {
+        let name = words
+            .split_once('=')
+            .unwrap()
+            .0
+            .replace("--trusted-ca-file", "--client-cert-auth");
+        refused(words, "", &[&format!("{name} would"), part]);
+    }
+}
+
+#[test]
+fn the_defaults_of_certs_dir_do_not_satisfy_a_request_for_other_values() {
+    let dir = scratch();
+    let tls = certs_dir(dir.path(), "a");
+    let file = format!("certs-dir: {tls}\nadvertise-host: 127.0.0.1");
+    refused(
+        "--trusted-ca-file=other",
+        &file,
+        &["--trusted-ca-file would"],
+    );
+    accepted(
+        &format!("--trusted-ca-file={tls}/ca.crt --client-cert-auth"),
+        &file,
+    );
+}
+
+#[test]
+fn redundant_and_unrelated_settings_need_no_change() {
+    let redundant = format!(
+        "client-cert-auth: true\nca-file: ca\nother: 1\n{}",
+        client_mtls()
+    );
+    accepted(
+        "--cert-file=old ETCD_CLIENT_CERT_AUTH=true ETCD_AUTO_TLS=true --name=a",
+        &redundant,
+    );
+    accepted(
+        "--client-cert-auth=false ETCD_TRUSTED_CA_FILE= --tls-min-version=TLS1.3",
+        "client-cert-auth: no",
+    );
+    accepted(
+        "--serve-as-learner=false --archive=",
+        "serve-as-learner: true\narchive: file:///a",
+    );
+    accepted(
+        "ETCD_CERTS_DIR=/pki --cert-file=c --key-file=k --trusted-ca-file=ca --listen-client-urls=https://127.0.0.1:1 \
+         --advertise-client-urls=https://127.0.0.1:1",
+        "",
+    );
+    let scripts = "ETCD_ARCHIVE=/tmp/etcd-v3.6.0.tar.gz ETCD_ARCHIVE_URL=https://example.invalid/etcd.tgz \
+        ETCD_ARCHIVE_ROOT=/tmp ETCD_JOIN=true ETCD_CLIENT_URL=https://a:1 ETCD_ADVERTISE_HOST=a ETCD_SNAPSHOT_COUNTS=1 \
+        ETCD_CLIENT_PORT=tcp://10.0.0.1:2379 ETCDCTL_CERT_FILE=c ETCD_ROOT_PASSWORD=x";
+    assert!(accepted(scripts, "").archive.is_none());
+    accepted(
+        &format!("{ARCHIVE} ETCD_ARCHIVE_SERVICE_HOST=10.0.0.1 ETCD_ARCHIVE_PORT=tcp://10.0.0.1:1"),
+        "",
+    );
+}
+
+#[test]
+fn an_invalid_variable_of_varves_own_is_fatal() {
+    for (name, value) in [
+        ("ETCD_ARCHIVE", "/var/backups/varve"),
+        ("ETCD_ARCHIVE_KEEP", "12w"),
+        ("ETCD_ARCHIVE_LAG", "5"),
+        ("ETCD_AUDIT_LOG", "true"),
+        ("ETCD_BACKEND", "lms"),
+        ("ETCD_CONSOLE", "off"),
+        ("ETCD_SERVE_AS_LEARNER", "yes"),
+    ] {
+        for file in ["", "name: a"] {
+            let error = error(&format!("{ARCHIVE} {name}={value}"), file);
+            assert!(
+                error.contains(&format!("for {name}: ")) && error.ends_with("or unset it"),
+                "{error}"
+            );
+        }
+    }
+}
+
+#[test]
+fn varves_own_durations_need_a_unit() {
+    for key in [
+        "archive-keep",
+        "archive-lag",
+        "nospace-auto-compact",
+        "scrub-interval",
+    ] {
+        let error = error(ARCHIVE, &format!("{key}: 3000000000"));
+        assert!(
+            error.contains(&format!("{key}: 3000000000 has no unit")),
+            "{error}"
+        );
+    }
+    let keep = |text| {
+        accepted(ARCHIVE, &format!("archive-keep: {text}"))
+            .archive
+            .unwrap()
+            .keep
+    };
+    assert_eq!(
+        [keep("30d"), keep("0")],
+        [Duration::from_hours(720), Duration::ZERO]
+    );
+}
+
+#[test]
+fn kubernetes_sizes_and_lists_of_urls_are_accepted() {
+    assert_eq!(
+        accepted("--quota-backend-bytes=8Gi", "").quota_backend_bytes,
+        Some(8 << 30)
+    );
+    let join = |value| format!("{:?}", accepted("", &format!("join: {value}")));
+    assert_eq!(
+        join("[http://a:1, http://b:1]"),
+        join("http://a:1,http://b:1")
+    );
+    assert!(join("\n  - http://other:1").contains("other:1"));
+}
+
+/// The configuration file that preflight prints for a member that admits only the client `app`.
+fn rollback_file(dir: &std::path::Path, host: &str) -> String {
+    let file = format!(
+        "certs-dir: {}\nadvertise-host: {host}\nquota-backend-bytes: 1Gi\nbackend-batch-interval: 5000000\n\
+         client-transport-security: {{allowed-cn: [app]}}",
+        certs_dir(dir, host.split_once(':').unwrap().0)
+    );
+    let mut preflight =
+        Settings::new("--raft-read-timeout=9s", &file).command(dir, &["preflight", "--offline"]);
+    let report = String::from_utf8(preflight.output().unwrap().stdout).unwrap();
+    assert!(!report.contains("equivalent etcd flags"), "{report}");
+    assert!(
+        report.contains("pass --raft-read-timeout=9s beside the file"),
+        "{report}"
+    );
+    let (_, printed) = report
+        .split_once("equivalent etcd configuration file: ")
+        .expect(&report);
+    printed.lines().next().unwrap().to_owned()
+}
+
+#[test]
+fn a_rollback_keeps_a_restriction_that_has_no_flag() {
+    let dir = scratch();
+    let file = rollback_file(dir.path(), "127.0.0.1:1");
+    assert!(
+        !file.contains("certs-dir") && file.contains(":1073741824"),
+        "{file}"
+    );
+    let config = accepted("", &file);
+    assert_eq!(config.backend_batch_interval, Duration::from_millis(5));
+    let (client, peer) = (config.client_tls.unwrap(), config.peer_tls.unwrap());
+    assert!(client.client_cert_auth && client.allowed_cns == ["app"]);
+    assert_eq!(peer.allowed_hostnames, [varve_tls::directory::MEMBER_HOST]);
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 and 3.5 (VARVE_ETCD34, VARVE_ETCD_DIR)"]
+fn an_etcd_that_would_ignore_the_restriction_rejects_the_rollback_file() {
+    let dir = scratch();
+    let host = format!(
+        "{}:{}",
+        varve_testkit::loopback_address(),
+        varve_testkit::CLIENT_PORT
+    );
+    let args = Settings::new("", &rollback_file(dir.path(), &host)).write(dir.path());
+    for etcd in [
+        varve_testkit::required_path("VARVE_ETCD34"),
+        varve_testkit::etcd35("etcd"),
+    ] {
+        let mut command = std::process::Command::new(etcd);
+        command.args(&args).current_dir(dir.path());
+        crate::commands::Process::run(dir.path(), &mut command).wait_for("enable-v2 of type bool");
+    }
+}
