@@ -441,19 +441,30 @@ class Packages(unittest.TestCase):
         run("sh", ROOT / "packaging/debian/postinst", "configure", "0.1.0", DPKG_ROOT=str(host), PATH=path)
         self.assertEqual(settings.stat().st_mode & 0o777, 0o640)
 
-    def test_debian_upgrade_ends_although_the_member_never_becomes_ready(self) -> None:
+    def upgrade_with_stubs(self, scripts: dict[str, str]) -> str:
+        """Runs postinst with these scripts in place of the programs, and returns its output."""
         stubs = Path(tempfile.mkdtemp(dir=self.work))
-        scripts = dict.fromkeys(["adduser", "dpkg-statoverride", "install", "systemctl"], "true")
-        scripts["deb-systemd-invoke"] = "exec sleep 600"
-        scripts["timeout"] = f'shift; exec {shutil.which("timeout")} 0.1 "$@"'
-        for name, script in scripts.items():
+        defaults = dict.fromkeys(["adduser", "dpkg-statoverride", "install", "varve"], "true")
+        for name, script in {**defaults, "systemctl": "echo active", **scripts}.items():
             (stubs / name).write_text(f"#!/bin/sh\n{script}\n")
             (stubs / name).chmod(0o755)
-        postinst = (ROOT / "packaging/debian/postinst").read_text().replace("/run/systemd/system", str(stubs))
+        postinst = (ROOT / "packaging/debian/postinst").read_text()
+        postinst = postinst.replace("/run/systemd/system", str(stubs)).replace("/usr/bin/varve", f"{stubs}/varve")
         command = ["/bin/sh", "-c", postinst, "postinst", "configure", "0.1.0"]
         env = {"PATH": f"{stubs}:{os.environ['PATH']}"}
-        output = subprocess.check_output(command, env=env, stderr=subprocess.STDOUT, text=True, timeout=60)
+        return subprocess.check_output(command, env=env, stderr=subprocess.STDOUT, text=True, timeout=60)
+
+    def test_debian_upgrade_ends_although_the_member_never_becomes_ready(self) -> None:
+        timeout = f'shift; [ "$1" = deb-systemd-invoke ] || exec "$@"; exec {shutil.which("timeout")} 0.1 "$@"'
+        output = self.upgrade_with_stubs({"deb-systemd-invoke": "exec sleep 600", "timeout": timeout})
         self.assertIn("varve is not ready", output)
+
+    def test_debian_upgrade_restarts_only_after_a_passed_preflight(self) -> None:
+        restart = {"deb-systemd-invoke": "echo restarting"}
+        self.assertIn("restarting", self.upgrade_with_stubs(restart))
+        output = self.upgrade_with_stubs({**restart, "varve": "echo 'error    configuration  the cause'; exit 1"})
+        self.assertIn("the cause", output)
+        self.assertNotIn("restarting", output)
 
     def test_static_programs_do_not_load_nss_modules(self) -> None:
         # A static build of the real programs takes too long. The etcd-dump tools resolve no names.

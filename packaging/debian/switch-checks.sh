@@ -112,7 +112,20 @@ check_settings_for_etcd() {
         fi
     done
     [ "${#found[@]}" -eq 0 ] || fail "etcd does not support ${found[*]}. Remove them from $settings ${files[*]}." \
-        "For --certs-dir, varve preflight prints etcd's flags"
+        "For --certs-dir, varve preflight --service prints etcd's settings"
+    check_allowed_names "${files[@]}"
+}
+
+# Before 3.5.15, etcd would ignore these keys, and accept every certificate of the CA.
+check_allowed_names() {
+    local version
+    # An empty value is followed by a line that is not a list item.
+    grep -qizP 'allowed-(cn|hostname)["\x27]?\s*:(?!\s*(\[\s*\]|""|\x27\x27|null|~))([ \t]*[^\s#]|[^\n]*\n\s*[-[])' \
+        <(without_comments "$@" | tr -d '\r') || return 0
+    version=$(/usr/bin/etcd --version | sed -n 's/^etcd Version: //p')
+    dpkg --compare-versions "$version" ge 3.5.15 ||
+        fail "etcd $version ignores allowed-cn and allowed-hostname in $*. Install etcd 3.5.15 or later, or configure the" \
+            "member with variables instead of the file. To accept every certificate of the CA, remove those keys"
 }
 
 stop_command() {

@@ -46,6 +46,25 @@ class Service(unittest.TestCase):
         self.assertNotIn(host.show("varve", "MainPID"), [before, "0"])
         host.run(f"dpkg --purge varve; test -d {DATA}/member; ! pgrep -x varve")
 
+    def test_an_upgrade_does_not_restart_a_member_into_a_refusal(self) -> None:
+        host = self.host
+        host.install()
+        host.run(f"systemctl start varve; varvectl put key 1; cp {SETTINGS} settings")
+        before = host.show("varve", "MainPID")
+        for line, cause in [
+            ("ETCD_CLIENT_CERT_AUTH=true", "ETCD_CLIENT_CERT_AUTH would have no effect"),
+            ('DAEMON_ARGS="--peer-auto-tls"', "--peer-auto-tls would have no effect"),
+        ]:
+            host.append(SETTINGS, line)
+            output = host.install()
+            self.assertIn(cause, output)
+            self.assertIn("varve was not restarted", output)
+            self.assertEqual(host.show("varve", "MainPID"), before)
+            self.assertEqual(host.get("key"), "1")
+            host.run(f"cp settings {SETTINGS}")
+        self.assertIn("Preflight passed", host.follow("upgrades.md", "Settings that a new release rejects"))
+        self.assertNotIn(host.show("varve", "MainPID"), [before, "0"])
+
     def test_tarball(self) -> None:
         self.host.follow("installing.md", "Other Linux distributions")
         self.serve_back_up_and_restore()
@@ -266,6 +285,7 @@ class Service(unittest.TestCase):
             "mv /srv/data{,.old}; varveutl snapshot restore BASE --data-dir /srv/data",
             "varveutl promote default --data-dir promoted",
             f"""systemd-run --unit by-root --service-type=notify varve --name box --data-dir {DATA} --auto-tls \
+                --listen-metrics-urls https://127.0.0.1:2381 \
                 --snapshot-count 1 --archive file:///srv/archive; varvectl put key 2; systemctl stop by-root""",
         ]:
             host.run(f"cd /var/lib/varve; {command}")
