@@ -5,7 +5,7 @@
 //! with the final settings. A redundant request is therefore harmless. Only a flag that applies can overrule one.
 
 mod names;
-pub(crate) mod requests;
+pub mod requests;
 
 use varve_syntax::parse_bool;
 
@@ -24,7 +24,10 @@ const PROTECTIONS: &[&str] = &[
     "archive-lag",
     "archive-max-bytes",
     "audit-log",
+    "auth-token",
+    "auth-token-ttl",
     "auto-tls",
+    "bcrypt-cost",
     "cert-file",
     "certs-dir",
     "cipher-suites",
@@ -144,6 +147,7 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
         }
         "host-whitelist" => !is_limited(asked) || is_limited(applied),
         "listen-client-urls" | "listen-peer-urls" => !is_secure(asked) || is_secure(applied),
+        _ if declaration(name).is_some_and(|setting| setting.default == Some(asked)) => true,
         // The CA and the host name from `--certs-dir` do not stand in for others.
         _ => flags.is_on(name) && (!flags.implied.contains(name) || asked == applied),
     }
@@ -204,5 +208,17 @@ fn diagnose(source: &Source, setting: &Declaration, flags: &Flags) -> (&'static 
             "set that too, or pass --certs-dir as a flag".to_owned(),
         ),
         Source::Flag(_) | Source::Variable(_) => ("the configuration file overrides it", enforce),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_protection_is_a_setting() {
+        for name in PROTECTIONS {
+            assert!(declaration(name).is_some(), "{name}");
+        }
     }
 }

@@ -24,7 +24,7 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<AuthCon
         default
     };
     let spec = &flags.auth_token();
-    let token = parse(spec, warnings).map_err(|what| {
+    let token = parse(spec).map_err(|what| {
         ConfigError::Invalid(format!(
             "auth: invalid auth options: --auth-token={spec}: {what}"
         ))
@@ -37,7 +37,7 @@ pub(super) fn read(flags: &Flags, warnings: &mut Vec<Warning>) -> Result<AuthCon
     })
 }
 
-fn parse(spec: &str, warnings: &mut Vec<Warning>) -> Result<TokenKind, String> {
+fn parse(spec: &str) -> Result<TokenKind, String> {
     let mut parts = spec.split(',');
     let kind = parts.next().unwrap_or_default();
     let mut jwt = JwtConfig {
@@ -63,9 +63,11 @@ fn parse(spec: &str, warnings: &mut Vec<Warning>) -> Result<TokenKind, String> {
             "priv-key" => jwt.private_key = path(),
             "ttl" if value.is_empty() => {}
             "ttl" => jwt.ttl = parse_duration(value)?,
-            unknown => warnings.push(Warning::Unwise(format!(
-                "ignoring unknown --auth-token option {unknown:?}"
-            ))),
+            unknown => {
+                return Err(format!(
+                    "unknown option {unknown:?}; use sign-method, pub-key, priv-key or ttl, or remove it"
+                ));
+            }
         }
     }
     match kind {
@@ -82,7 +84,6 @@ mod tests {
 
     #[test]
     fn tokens_are_told_apart_by_their_first_word() {
-        let parse = |spec| parse(spec, &mut Vec::new());
         assert_eq!(parse("simple"), Ok(TokenKind::Simple));
         assert_eq!(parse(""), Ok(TokenKind::None));
         let jwt = parse("jwt,pub-key=a.pem,priv-key=b.pem,sign-method=RS256,ttl=10m").unwrap();
@@ -96,6 +97,7 @@ mod tests {
         for bad in [
             "basic",
             "jwt,ttl",
+            "jwt,tll=1m",
             "jwt,ttl=1m,ttl=2m",
             "jwt,ttl=soon",
             "jwt,pub-key=a=b",

@@ -6,6 +6,7 @@ use std::path::{Component, Path};
 
 use varve_settings::file::settings;
 use varve_settings::flags::Flags;
+use varve_settings::protections::requests;
 
 use super::cgroup;
 use super::limits::{self, LimitConfig};
@@ -43,6 +44,9 @@ pub fn cgroup_limit(data: &[u8]) -> Option<u64> {
 /// Reads `data` as a configuration file. Returns whether it is valid, and panics if a setting has no key or no flag.
 pub fn config_file(data: &[u8]) -> bool {
     drop(limits::LimitLists::parse(&String::from_utf8_lossy(data)));
+    drop(requests::of_keys(&settings::all_keys(
+        &String::from_utf8_lossy(data),
+    )));
     let Ok(read) = settings::read(&String::from_utf8_lossy(data)) else {
         return false;
     };

@@ -3,11 +3,16 @@ mod combinations;
 mod listeners;
 mod sources;
 
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use varve_server::{Config, Environment, Parsed, Run};
+use varve_tls::TlsFiles;
 
+use crate::client::block_on;
 use crate::harness::scratch;
 
 /// A member's flags, variables and configuration file.
@@ -95,10 +100,33 @@ fn refused(words: &str, file: &str, parts: &[&str]) {
     }
 }
 
+/// Whether TLS gets a response, with the certificate in `certs_dir` or without one.
+fn is_served(address: Ipv4Addr, port: u16, certs_dir: Option<&Path>) -> bool {
+    let file = |name| certs_dir.map(|dir| dir.join(name)).unwrap_or_default();
+    let files = TlsFiles {
+        cert: file("a.crt"),
+        key: file("a.key"),
+        skip_server_verification: true,
+        ..TlsFiles::default()
+    };
+    let mut response = Vec::new();
+    let exchange = async {
+        let socket = TcpStream::connect((address, port)).await?;
+        let mut stream = files.client().unwrap().connect("localhost", socket).await?;
+        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
+        stream.read_to_end(&mut response).await
+    };
+    drop(block_on(exchange));
+    String::from_utf8_lossy(&response).contains("etcdserver")
+}
+
 /// Makes `dir/tls` a directory for `--certs-dir`. The certificate of the member `a` is its own CA.
 fn certs_dir(dir: &Path, host: &str) -> String {
     let hosts = [host, "127.0.0.1", varve_tls::directory::MEMBER_HOST];
-    let params = rcgen::CertificateParams::new(hosts.map(str::to_owned)).unwrap();
+    let mut params = rcgen::CertificateParams::new(hosts.map(str::to_owned)).unwrap();
+    params
+        .distinguished_name
+        .push(rcgen::DnType::CommonName, "a");
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params.self_signed(&key).unwrap().pem();
     let dir = dir.join("tls");

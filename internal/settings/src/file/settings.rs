@@ -48,7 +48,7 @@ pub fn read(text: &str) -> Result<Settings, String> {
 }
 
 /// Every value in the file with the dotted path of its key, including those that [`read`] skips or replaces.
-pub(super) fn all_keys(text: &str) -> Vec<(String, String)> {
+pub fn all_keys(text: &str) -> Vec<(String, String)> {
     let mut keys = Vec::new();
     for document in yaml::documents(text) {
         flatten("", &document, &mut keys);

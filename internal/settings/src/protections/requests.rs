@@ -90,7 +90,7 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
 }
 
 /// `keys` has each value of a file in order, with the dotted path of its key.
-pub(crate) fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
+pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
     let mut requests = Vec::new();
     let mut follows_peer_block = false;
     for (path, value) in keys {

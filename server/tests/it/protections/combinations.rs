@@ -2,16 +2,11 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
-use std::path::Path;
 
-use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use varve_testkit::{ClusterPermit, HttpRequest, loopback_address};
-use varve_tls::TlsFiles;
 use varve_tls::directory::MEMBER_HOST;
 
-use super::{Settings, certs_dir};
-use crate::client::block_on;
+use super::{Settings, certs_dir, is_served};
 use crate::commands::Process;
 use crate::harness::{CLIENT_PORT, PEER_PORT, scratch};
 
@@ -149,22 +144,6 @@ fn combinations(side: &str, address: Ipv4Addr, tls: &str) -> Vec<Settings> {
     all
 }
 
-fn is_served(address: Ipv4Addr, port: u16, files: TlsFiles) -> bool {
-    let files = TlsFiles {
-        skip_server_verification: true,
-        ..files
-    };
-    let mut response = Vec::new();
-    let exchange = async {
-        let socket = TcpStream::connect((address, port)).await?;
-        let mut stream = files.client().unwrap().connect("localhost", socket).await?;
-        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
-        stream.read_to_end(&mut response).await
-    };
-    drop(block_on(exchange));
-    String::from_utf8_lossy(&response).contains("etcdserver")
-}
-
 fn check(side: &str, port: u16) {
     let (_permit, dir, address) = (ClusterPermit::acquire(), scratch(), loopback_address());
     let tls = certs_dir(dir.path(), &address.to_string());
@@ -192,16 +171,11 @@ fn check(side: &str, port: u16) {
         let home = scratch();
         let mut server = Process::run(home.path(), &mut settings.command(home.path(), &[]));
         server.wait_for("ready to serve client requests");
-        let member = TlsFiles {
-            cert: Path::new(&tls).join("a.crt"),
-            key: Path::new(&tls).join("a.key"),
-            ..TlsFiles::default()
-        };
         let plain = HttpRequest::get("/version").send((address, port));
         let served = [
             plain.is_ok_and(|response| response.status() == 200),
-            is_served(address, port, TlsFiles::default()),
-            is_served(address, port, member),
+            is_served(address, port, None),
+            is_served(address, port, Some(tls.as_ref())),
         ];
         assert_eq!(served, [false, false, true], "{settings:#?}");
     }

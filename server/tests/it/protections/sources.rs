@@ -1,7 +1,13 @@
 //! Protections that their source would drop or misread.
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::process::Command;
 use std::time::Duration;
 
-use super::{Settings, accepted, certs_dir, error, refused};
+use varve_testkit::{CLIENT_PORT, ClusterPermit, etcd35, loopback_address, required_path};
+
+use super::{Settings, accepted, certs_dir, error, is_served, refused};
+use crate::commands::Process;
 use crate::harness::scratch;
 
 const ARCHIVE: &str = "ETCD_ARCHIVE=file:///archive";
@@ -90,6 +96,7 @@ fn a_flag_or_variable_that_has_no_effect_is_refused() {
             "the configuration file overrides it",
         ),
         ("ETCD_CLIENT_CRL_FILE=crl", "no key for --client-crl-file"),
+        ("ETCD_AUTH_TOKEN_TTL=10", "key auth-token-ttl"),
         ("ETCD_HOST_WHITELIST=a", "key host-whitelist"),
     ] {
         refused(
@@ -160,7 +167,7 @@ fn redundant_and_unrelated_settings_need_no_change() {
         client_mtls()
     );
     accepted(
-        "--cert-file=old ETCD_CLIENT_CERT_AUTH=true ETCD_AUTO_TLS=true --name=a",
+        "--cert-file=old ETCD_CLIENT_CERT_AUTH=true ETCD_AUTO_TLS=true ETCD_AUTH_TOKEN=simple --name=a",
         &redundant,
     );
     accepted(
@@ -208,6 +215,12 @@ fn an_invalid_variable_of_varves_own_is_fatal() {
 }
 
 #[test]
+fn a_misspelled_token_option_is_fatal() {
+    let error = error("--auth-token=jwt,sign-method=HS256,priv-key=k,tll=10s", "");
+    assert!(error.contains(r#"unknown option "tll""#), "{error}");
+}
+
+#[test]
 fn varves_own_durations_need_a_unit() {
     for key in [
         "archive-keep",
@@ -248,7 +261,7 @@ fn kubernetes_sizes_and_lists_of_urls_are_accepted() {
 }
 
 /// The configuration file that preflight prints for a member that admits only the client `app`.
-fn rollback_file(dir: &std::path::Path, host: &str) -> String {
+fn rollback_file(dir: &Path, host: &str) -> String {
     let file = format!(
         "certs-dir: {}\nadvertise-host: {host}\nquota-backend-bytes: 1Gi\nbackend-batch-interval: 5000000\n\
          client-transport-security: {{allowed-cn: [app]}}",
@@ -283,22 +296,33 @@ fn a_rollback_keeps_a_restriction_that_has_no_flag() {
     assert_eq!(peer.allowed_hostnames, [varve_tls::directory::MEMBER_HOST]);
 }
 
+/// Starts `etcd` with the rollback file, after replacing the allowed name.
+fn roll_back(etcd: &Path, dir: &Path, address: Ipv4Addr, allowed: &str) -> Process {
+    let file = rollback_file(dir, &format!("{address}:{CLIENT_PORT}"));
+    let file = file.replace(r#"["app"]"#, &format!("[{allowed:?}]"));
+    let args = Settings::new("--raft-read-timeout=9s", &file).write(dir);
+    Process::run(dir, Command::new(etcd).args(args).current_dir(dir))
+}
+
 #[test]
-#[ignore = "needs etcd 3.4 and 3.5 (VARVE_ETCD34, VARVE_ETCD_DIR)"]
+#[ignore = "needs etcd 3.6 and 3.7 (VARVE_ETCD36, VARVE_ETCD37)"]
+fn etcd_enforces_the_restriction_in_the_rollback_file() {
+    let (_permit, address) = (ClusterPermit::acquire(), loopback_address());
+    for etcd in ["VARVE_ETCD36", "VARVE_ETCD37"].map(required_path) {
+        for allowed in ["app", "a"] {
+            let dir = scratch();
+            let mut server = roll_back(&etcd, dir.path(), address, allowed);
+            server.wait_for("serving client traffic securely");
+            let served = is_served(address, CLIENT_PORT, Some(&dir.path().join("tls")));
+            assert_eq!(served, allowed == "a", "{}", etcd.display());
+        }
+    }
+}
+
+#[test]
+#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
 fn an_etcd_that_would_ignore_the_restriction_rejects_the_rollback_file() {
     let dir = scratch();
-    let host = format!(
-        "{}:{}",
-        varve_testkit::loopback_address(),
-        varve_testkit::CLIENT_PORT
-    );
-    let args = Settings::new("", &rollback_file(dir.path(), &host)).write(dir.path());
-    for etcd in [
-        varve_testkit::required_path("VARVE_ETCD34"),
-        varve_testkit::etcd35("etcd"),
-    ] {
-        let mut command = std::process::Command::new(etcd);
-        command.args(&args).current_dir(dir.path());
-        crate::commands::Process::run(dir.path(), &mut command).wait_for("enable-v2 of type bool");
-    }
+    let mut server = roll_back(&etcd35("etcd"), dir.path(), loopback_address(), "app");
+    server.wait_for("enable-v2 of type bool");
 }

@@ -296,7 +296,10 @@ fn preflight_rejects_harmful_settings_before_and_after_the_addition() {
     rejected("--initial-cluster-state=new", "would create a cluster");
     rejected("--offline", "cannot be checked with --offline");
     rejected(
-        &format!("--listen-client-urls=http://{}:1234", learner.address),
+        &format!(
+            "--listen-client-urls=http://{0}:1234,https://{0}:1235",
+            learner.address
+        ),
         "without TLS",
     );
     rejected(
