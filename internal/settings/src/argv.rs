@@ -12,11 +12,11 @@ use std::slice::Iter;
 use clap::error::ContextKind;
 use clap::{ArgAction, Command};
 
-use super::error::ConfigError;
+use super::error::{ConfigError, refusal};
 use super::flags::Flags;
 use super::hints::unused::flag_name;
 use super::known;
-use super::protections::{is_protection, refusal};
+use super::request::is_protection;
 use super::warning::Warning;
 
 /// What was typed, up to where Go stops reading.

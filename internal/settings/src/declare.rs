@@ -166,7 +166,7 @@ macro_rules! settings {
             /// Names of the settings that a shorthand such as `--certs-dir` has filled in.
             pub implied: std::collections::BTreeSet<String>,
             /// The protections that the sources ask for, whether or not these fields have them.
-            pub requests: Vec<$crate::protections::requests::Request>,
+            pub requests: Vec<$crate::request::Request>,
             /// Whether the settings came from a configuration file.
             pub from_file: bool,
             /// Names of the flags on the command line that override the file's keys.

@@ -40,3 +40,10 @@ impl ConfigError {
         }
     }
 }
+
+/// The error for a protection that would have no effect. `enforce` and `waive` are the two ways out.
+pub fn refusal(setting: &str, cause: &str, enforce: &str, waive: &str) -> ConfigError {
+    ConfigError::Invalid(format!(
+        "{setting} would have no effect, because {cause}. To enforce it, {enforce}. To run without it, {waive}"
+    ))
+}

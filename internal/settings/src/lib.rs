@@ -28,6 +28,7 @@ pub mod identity;
 mod known;
 mod pairs;
 pub mod protections;
+mod request;
 mod size;
 #[doc(hidden)]
 pub mod sources;

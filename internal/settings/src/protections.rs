@@ -12,63 +12,10 @@ use varve_syntax::parse_bool;
 use crate::argv::variable_of;
 use crate::declare::Declaration;
 use crate::error::ConfigError;
+pub use crate::error::refusal;
 use crate::flags::{Flags, declaration};
+use crate::request::{Request, Source, Subject};
 use crate::syntax::{Kind, items};
-use requests::{Request, Source, Subject};
-
-/// The settings whose loss would weaken access control, encryption, the archive or a member's role.
-const PROTECTIONS: &[&str] = &[
-    "archive",
-    "archive-keep",
-    "archive-key-file",
-    "archive-lag",
-    "archive-max-bytes",
-    "audit-log",
-    "auth-token",
-    "auth-token-ttl",
-    "auto-tls",
-    "bcrypt-cost",
-    "cert-file",
-    "certs-dir",
-    "cipher-suites",
-    "client-cert-allowed-cn",
-    "client-cert-allowed-hostname",
-    "client-cert-auth",
-    "client-crl-file",
-    "config-file",
-    "discovery-cacert",
-    "discovery-cert",
-    "host-whitelist",
-    "join",
-    "key-file",
-    "limits-file",
-    "listen-client-urls",
-    "listen-peer-urls",
-    "peer-auto-tls",
-    "peer-cert-allowed-cn",
-    "peer-cert-allowed-hostname",
-    "peer-cert-file",
-    "peer-client-cert-auth",
-    "peer-crl-file",
-    "peer-key-file",
-    "peer-trusted-ca-file",
-    "prefix-quota",
-    "serve-as-learner",
-    "tls-min-version",
-    "trusted-ca-file",
-    "user-rate-limit",
-];
-
-pub(crate) fn is_protection(flag: &str) -> bool {
-    PROTECTIONS.contains(&flag)
-}
-
-/// The error for a protection that would have no effect. `enforce` and `waive` are the two ways out.
-pub fn refusal(setting: &str, cause: &str, enforce: &str, waive: &str) -> ConfigError {
-    ConfigError::Invalid(format!(
-        "{setting} would have no effect, because {cause}. To enforce it, {enforce}. To run without it, {waive}"
-    ))
-}
 
 /// Fails on the first request that is not in effect. Call it after the shorthands are expanded.
 pub fn check(flags: &Flags) -> Result<(), ConfigError> {
@@ -108,7 +55,7 @@ impl Flags {
 
 fn is_in_effect(request: &Request, flags: &Flags) -> bool {
     let name = match request.subject {
-        Subject::Setting(setting) => setting.name.as_str(),
+        Subject::Setting(name) => name,
         Subject::Unknown => return false,
         Subject::UnknownOfArchive => return !flags.is_on("archive"),
     };
@@ -154,9 +101,13 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
 }
 
 fn explain(request: &Request, flags: &Flags) -> ConfigError {
-    let (cause, enforce) = match request.subject {
-        Subject::Setting(setting) => diagnose(&request.source, setting, flags),
-        Subject::Unknown | Subject::UnknownOfArchive => (
+    let setting = match request.subject {
+        Subject::Setting(name) => declaration(name),
+        Subject::Unknown | Subject::UnknownOfArchive => None,
+    };
+    let (cause, enforce) = match setting {
+        Some(setting) => diagnose(&request.source, setting, flags),
+        None => (
             "no setting has that name",
             "correct the name (see varve --help)".to_owned(),
         ),
@@ -214,6 +165,7 @@ fn diagnose(source: &Source, setting: &Declaration, flags: &Flags) -> (&'static 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::request::PROTECTIONS;
 
     #[test]
     fn every_protection_is_a_setting() {

@@ -11,10 +11,9 @@ use varve_syntax::parse_bool;
 use super::argv::{self, Typed, variable_of};
 use super::choices::parse_engine;
 use super::environment::require_utf8;
-use super::error::ConfigError;
+use super::error::{ConfigError, refusal};
 use super::flags::Flags;
 use super::known;
-use super::protections::refusal;
 use super::warning::Warning;
 
 /// Flags that have no variable. Container images set `ETCD_VERSION` to describe their contents.

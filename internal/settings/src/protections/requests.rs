@@ -2,59 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use varve_client::Secret;
-
-use super::{is_protection, names};
-use crate::declare::Declaration;
+use super::names;
 use crate::flags::declaration;
+use crate::request::{Request, Source, Subject};
 use crate::spelling::{letters, typos};
-use crate::syntax::items;
 use crate::variables;
-
-/// A flag, a variable or a key that turns a protection on.
-#[derive(Debug)]
-pub struct Request {
-    pub(super) source: Source,
-    pub(super) subject: Subject,
-    pub(super) value: Secret<String>,
-}
-
-/// The name that the operator has written.
-#[derive(Clone, Debug)]
-pub(super) enum Source {
-    Flag(String),
-    Variable(String),
-    Key(String),
-}
-
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Subject {
-    Setting(&'static Declaration),
-    /// An unknown key about TLS or the archive.
-    Unknown,
-    /// An unknown `ETCD_ARCHIVE_*` variable. Without an archive, it belongs to an installation script.
-    UnknownOfArchive,
-}
-
-impl Request {
-    fn new(source: Source, subject: Subject, value: &str) -> Option<Self> {
-        let is_off = |item: &str| {
-            let words = ["0", "f", "false", "n", "no", "off"];
-            words.iter().any(|word| word.eq_ignore_ascii_case(item))
-        };
-        let is_harmless = matches!(subject, Subject::Setting(it) if !is_protection(&it.name));
-        (!is_harmless && !items(value).all(is_off)).then(|| Self {
-            source,
-            subject,
-            value: value.to_owned().into(),
-        })
-    }
-
-    /// Whether one of the `flags` sets what this asks for.
-    pub(crate) fn is_set_by<'a>(&self, mut flags: impl Iterator<Item = &'a String>) -> bool {
-        matches!(self.subject, Subject::Setting(setting) if flags.any(|flag| *flag == setting.name))
-    }
-}
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
 pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
@@ -62,7 +14,7 @@ pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
         .iter()
         .filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
     let request = |(name, value): (&str, &str)| {
-        let subject = Subject::Setting(declaration(name)?);
+        let subject = Subject::Setting(&declaration(name)?.name);
         Request::new(Source::Flag(name.to_owned()), subject, value)
     };
     let last: BTreeMap<_, _> = pairs.collect();
@@ -80,7 +32,7 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
         let is_service_link = rest.contains("_PORT") || rest.contains("_SERVICE_");
         let subject = match names::closest(rest, false) {
             Some(setting) if variables::is_for_script(&setting.name, value) => return None,
-            Some(setting) => Subject::Setting(setting),
+            Some(setting) => Subject::Setting(&setting.name),
             None if rest.starts_with("ARCHIVE_") && !is_service_link => Subject::UnknownOfArchive,
             None => return None,
         };
@@ -101,7 +53,7 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
         let is_for_peers = blocks.split('.').any(names::is_peer_block);
         let exact = names::of_key(path);
         match exact.or_else(|| names::closest(key, is_for_peers)) {
-            Some(setting) => add(Subject::Setting(setting)),
+            Some(setting) => add(Subject::Setting(&setting.name)),
             None if names::is_tls_block(blocks) || letters(path).starts_with("archive") => {
                 add(Subject::Unknown);
             }
@@ -110,7 +62,7 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
         // A key that has lost its indentation may belong to either side.
         if follows_peer_block && blocks.is_empty() && exact.is_none() {
             if let Some(setting) = names::closest(key, true) {
-                add(Subject::Setting(setting));
+                add(Subject::Setting(&setting.name));
             }
         } else {
             follows_peer_block = names::is_peer_block(path) && names::is_tls_block(path);
