@@ -65,7 +65,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The database on {{ $labels.instance }} exceeds 80% of its quota"
-          action: "Run varvectl space to find the growing prefix. Delete unused keys and compact, or increase --quota-backend-bytes on every member."
+          action: "Run varvectl space to find the growing prefix. Increase --quota-backend-bytes on every member, or delete unused keys and run varvectl alarm disarm --compact, which discards the history."
       - alert: VarveLeaderChanges
         expr: increase(etcd_server_leader_changes_seen_total[1h]) > 3
         labels: {severity: warning}
@@ -198,7 +198,32 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The database on {{ $labels.instance }} is full, and only deletes and Kubernetes' compactor can write"
-          action: "Run varvectl space to find the growing prefix. Compact, delete keys or increase --quota-backend-bytes."
+          action: "Run varvectl space to find the growing prefix. Increase --quota-backend-bytes on every member, or delete unused keys and run varvectl alarm disarm --compact, which discards the history."
+      - alert: VarveCompactionDenied
+        # A denial counts for an hour. Other clients must repeat it, because it may have been one mistyped command.
+        expr: >-
+          group by(job, namespace) (varve_compaction_denied{client="kubernetes"} == 1
+          or varve_compaction_denied == 1 and varve_compaction_denied offset 70m == 1)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A client of {{ $labels.job }} may not compact, so the history may grow until the quota stops all writes"
+          action: "Find the user under 'denied a compaction' in the members' logs. If it is the API server's, or is meant to compact, run varvectl user grant-role USER root."
+      - alert: VarveCertificateRejectedByClients
+        # gRPC clients retry at least every 144 s. Probes and scans neither verify the member's certificate nor send their own.
+        expr: varve_tls_handshake_failure_age_seconds{reason="server_certificate"} < 180
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes keep failing because {{ $labels.listener }}s reject the certificate of {{ $labels.instance }}"
+          action: "The member logs their addresses under 'rejected connection'. Give them the current CA bundle, and restart those that read it only at startup, such as Kubernetes' API server and etcd. If the member's certificate has expired or lacks the address in use, reissue it."
+      - alert: VarveClientCertificatesRejected
+        expr: varve_tls_handshake_failure_age_seconds{reason="client_certificate"} < 180
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "TLS handshakes keep failing because {{ $labels.instance }} rejects the certificates of {{ $labels.listener }}s"
+          action: "The member logs their addresses and the cause under 'rejected connection'. Give them valid certificates from a CA in the member's bundle and restart them, or stop them if they must not connect."
       - alert: VarveRequestsRejected
         expr: rate(varve_admission_rejected_total[5m]) > 0
         for: 10m

@@ -16,6 +16,7 @@ mod call;
 mod client_versions;
 mod cluster;
 mod concurrency;
+mod denials;
 mod encode;
 mod header;
 mod health;

@@ -35,7 +35,7 @@ pub use files::read_certificates;
 pub use own::self_signed;
 pub use pem::PemBlock;
 #[doc(hidden)]
-pub use refusal::Refusal;
+pub use refusal::{CertificateFailure, Refusal};
 pub use settings::TlsFiles;
 pub use sides::{ClientTls, ServerTls};
 pub use suites::{CipherSuite, TlsVersion};

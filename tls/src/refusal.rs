@@ -2,6 +2,9 @@
 use std::error::Error;
 use std::io;
 
+use rustls::AlertDescription;
+
+use crate::error::TlsError;
 use crate::x509::rejection::Rejection;
 
 /// One side rejected the other. The server is running in each case.
@@ -31,6 +34,49 @@ impl Refusal {
             (Some(_), _) | (_, Some(rustls::Error::InvalidCertificate(_))) => Some(Self::Untrusted),
             (_, Some(rustls::Error::AlertReceived(_))) => Some(Self::ByPeer),
             _ => Self::of(error.source()?),
+        }
+    }
+}
+
+/// The certificate because of which a listener's handshake failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CertificateFailure {
+    /// The client rejected the listener's certificate.
+    Server,
+    /// The listener rejected the client's certificate.
+    Client,
+    /// The listener requires a certificate, and the client sent none.
+    Missing,
+}
+
+impl CertificateFailure {
+    /// Returns `None` for any other failure, such as a TCP probe, plaintext or an unsupported protocol version.
+    pub fn of(error: &TlsError) -> Option<Self> {
+        let cause = match error {
+            TlsError::Handshake(error) => error.get_ref()?,
+            TlsError::NotAllowed
+            | TlsError::Revoked { .. }
+            | TlsError::WrongAddress { .. }
+            | TlsError::Certificate => return Some(Self::Client),
+            _ => return None,
+        };
+        if cause.is::<Rejection>() {
+            return Some(Self::Client);
+        }
+        match cause.downcast_ref()? {
+            rustls::Error::InvalidCertificate(_) => Some(Self::Client),
+            rustls::Error::NoCertificatesPresented => Some(Self::Missing),
+            rustls::Error::AlertReceived(
+                AlertDescription::BadCertificate
+                | AlertDescription::UnsupportedCertificate
+                | AlertDescription::CertificateRevoked
+                | AlertDescription::CertificateExpired
+                | AlertDescription::CertificateUnknown
+                | AlertDescription::UnknownCA
+                // The client's CA has the issuer's name, but another key.
+                | AlertDescription::DecryptError,
+            ) => Some(Self::Server),
+            _ => None,
         }
     }
 }

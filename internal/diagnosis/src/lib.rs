@@ -27,8 +27,8 @@ pub mod units;
 
 pub use metrics::{Bucket, Metrics};
 pub use rules::{
-    Examined, Finding, OUTVOTED, Weight, diagnose, diagnose_with_space, lacks_quorum, name_of,
-    replication, unassessed_disks,
+    Examined, Finding, OUTVOTED, Weight, diagnose, diagnose_with_space, is_nearly_full,
+    lacks_quorum, name_of, replication, unassessed_disks,
 };
 #[doc(hidden)]
 pub use rules::{

@@ -3,6 +3,8 @@ mod alarms;
 mod certificates;
 mod checklist;
 mod comparisons;
+mod denials;
+mod handshakes;
 mod identity;
 mod learners;
 mod members;
@@ -25,6 +27,7 @@ pub use identity::Program;
 pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY};
 pub use outvoted::OUTVOTED;
 pub use reach::{own_urls, usable_urls};
+pub use storage::is_nearly_full;
 
 /// A member, and what it says of itself.
 #[derive(Clone, Copy, Debug)]
@@ -250,6 +253,8 @@ pub fn diagnose_probed(
     found.extend(members.iter().filter_map(identity::lacks_peers));
     found.extend(replication(members));
     found.extend(storage::diagnose(members, &cluster));
+    found.extend(denials::diagnose(members, &cluster));
+    found.extend(handshakes::diagnose(members));
     found.sort_by_key(|finding| finding.weight);
     found
 }

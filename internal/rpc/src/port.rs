@@ -8,6 +8,7 @@
 //! pause, never stop. A handshake that does not end in time is given up, and of too many under way the one that has
 //! been silent for longest (`handshakes`), which counts those who speak plain text until their first byte.
 
+use std::fmt;
 use std::future::Future;
 use std::io;
 #[cfg(unix)]
@@ -29,7 +30,7 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use varve_tls::{ServerTls, TlsError};
+use varve_tls::{CertificateFailure, ServerTls, TlsError};
 
 use super::context::Peer;
 use super::handshakes::{Handshakes, RejectionLog};
@@ -96,6 +97,16 @@ struct Gate {
     plain: bool,
     handshakes: Arc<Handshakes>,
     rejections: Arc<RejectionLog>,
+    observer: Option<Observer>,
+}
+
+#[derive(Clone)]
+struct Observer(Arc<dyn Fn(CertificateFailure) + Send + Sync>);
+
+impl fmt::Debug for Observer {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Observer").finish_non_exhaustive()
+    }
 }
 
 /// A connection that is served, until its end.
@@ -126,6 +137,7 @@ impl Port {
             plain: true,
             handshakes: Arc::new(Handshakes::new(usize::MAX)),
             rejections: Arc::default(),
+            observer: None,
         };
         Self {
             socket,
@@ -155,6 +167,14 @@ impl Port {
     pub fn of(mut self, endpoint: &'static str) -> Self {
         self.gate.endpoint = endpoint;
         self
+    }
+
+    /// Calls `observer` for each handshake that fails because of a certificate.
+    pub fn on_certificate_failure(
+        &mut self,
+        observer: impl Fn(CertificateFailure) + Send + Sync + 'static,
+    ) {
+        self.gate.observer = Some(Observer(Arc::new(observer)));
     }
 
     /// Gives every connection to `serve`, until `stop` becomes true or its sender is gone. Returns the connections that
@@ -349,6 +369,11 @@ impl Gate {
     }
 
     fn report(&self, address: Option<SocketAddr>, error: &TlsError) {
+        if let Some(Observer(observe)) = &self.observer
+            && let Some(failure) = CertificateFailure::of(error)
+        {
+            observe(failure);
+        }
         let remote = address.map(|address| address.to_string());
         let endpoint = self.endpoint;
         // Whoever only looks whether the port is open says nothing.

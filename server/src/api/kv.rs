@@ -18,7 +18,7 @@ use varve_state::auth::Identity;
 use varve_state::propose::{ValidTxn, validate};
 
 use super::blocking::{Read, blocking};
-use super::{admit, encode, header, listing};
+use super::{admit, denials, encode, header, listing};
 use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::prefix_quota;
 use crate::member::core::Core;
@@ -217,7 +217,8 @@ pub(super) async fn txn(
         outcome?
     } else if admit::is_compactor(&request, message.len()) {
         let who = admit::exempt(work, ctx).await?;
-        apply_txn(core, work, &who, &request).await?
+        let outcome = apply_txn(core, work, &who, &request).await;
+        outcome.inspect_err(|error| denials::compactor_failed(core, &who, error))?
     } else {
         let who = admit::enter(work, ctx).await?;
         let demand = Demand::txn(core.store(), &request, message.len());

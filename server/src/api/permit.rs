@@ -8,6 +8,7 @@ use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_rpc::{GATEWAY, Method, RequestCtx, Status, decode};
 
+use super::denials;
 use crate::member::core::Core;
 
 /// Who may call.
@@ -36,6 +37,8 @@ pub(super) async fn check(core: &Core, ctx: &RequestCtx, message: &Bytes) -> Res
         && decode::<AlarmRequest>(message.clone())?.action() == AlarmAction::Get;
     if caller == Caller::User || only_looks {
         core.require_user(ctx).await
+    } else if ctx.method == Method::Compact {
+        denials::check_compact(core, ctx).await
     } else {
         core.require_admin(ctx).await
     }

@@ -6,6 +6,7 @@ use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_raftnode::ClusterProgress;
 use varve_rpc::{Budget, Status};
 
+use super::denials;
 use crate::listen::http::Probe;
 use crate::member::core::Core;
 use crate::member::learner;
@@ -61,6 +62,9 @@ impl Probe for CoreProbe {
         let core = &self.core;
         let raft = core.raft_status();
         let alarms = core.alarms();
+        denials::refresh(core);
+        let reserve_active = &core.metrics().quota().reserve_active;
+        reserve_active.set(i64::from(core.is_reserve_active()));
         Sample {
             member_id: core.member_id(),
             has_leader: raft.leader != 0,

@@ -155,12 +155,10 @@ impl Task<'_> {
         })
     }
 
-    /// Logs the warnings and updates the gauge. Returns whether the reserve is active.
+    /// Logs the warnings. Returns whether the reserve is active.
     async fn report(&mut self) -> bool {
         let core = self.core;
         let (used, reserve_active) = (core.quota_used_bytes(), core.is_reserve_active());
-        let gauge = &core.metrics().quota().reserve_active;
-        gauge.set(i64::from(reserve_active));
         if self.is_above_warning() && self.last.warning.restart_after(LOG_INTERVAL) {
             let growth = tokio::time::timeout(GROWTH_TIMEOUT, core.fastest_growing_prefix()).await;
             let growth = growth.ok().flatten().filter(|(_, rate)| *rate > 0.0);

@@ -11,7 +11,9 @@
 
 mod archive;
 mod certificates;
+mod denials;
 mod faults;
+mod handshakes;
 mod limits;
 mod network;
 mod sample;
@@ -33,8 +35,11 @@ use varve_telemetry::{GrpcMetrics, ProcessMetrics, Registrar, saturating};
 use crate::config::{Config, MetricsLevel};
 use archive::Archive;
 use certificates::Certificates;
+pub(crate) use denials::Compactor;
+use denials::Denials;
 pub(crate) use faults::Action;
 use faults::Faults;
+use handshakes::Handshakes;
 use limits::{AdmissionMetrics, QuotaMetrics};
 pub(crate) use limits::{AuditMetrics, Limit, LimitUsage};
 pub(crate) use sample::{AlarmSample, Sample, StoreSample};
@@ -59,6 +64,8 @@ pub(crate) struct Metrics {
     scrapes: Scrapes,
     archive: Option<Archive>,
     certificates: Certificates,
+    handshakes: Handshakes,
+    denials: Denials,
     slow: SlowRequests,
     faults: Faults,
     admission: AdmissionMetrics,
@@ -83,6 +90,8 @@ impl Metrics {
             scrapes: Scrapes::new(&registrar),
             archive: config.archive.as_ref().map(|_| Archive::new(&registrar)),
             certificates: Certificates::new(config),
+            handshakes: Handshakes::default(),
+            denials: Denials::new(&registrar),
             faults: Faults::new(&registrar, config),
             admission: AdmissionMetrics::new(&registrar),
             quota: QuotaMetrics::new(&registrar),
@@ -114,6 +123,14 @@ impl Metrics {
 
     pub(crate) fn scrapes(&self) -> &Scrapes {
         &self.scrapes
+    }
+
+    pub(crate) fn handshakes(&self) -> &Handshakes {
+        &self.handshakes
+    }
+
+    pub(crate) fn denials(&self) -> &Denials {
+        &self.denials
     }
 
     pub(crate) fn faults(&self) -> &Faults {
@@ -165,6 +182,7 @@ impl Metrics {
         let mut families = self.registry.gather();
         families.extend(limits::usage_series(&sample.rates, &sample.quotas));
         families.extend(self.certificates.series());
+        families.extend(self.handshakes.series()?);
         TextEncoder::new().encode(&families, &mut out)?;
         network::write(
             &mut out,

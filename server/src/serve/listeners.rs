@@ -63,7 +63,8 @@ pub(super) fn accept_peers(
     tasks: &mut Tasks,
 ) {
     let handler = PeerHttp::new(Arc::clone(core), Some(running.peers.clone()));
-    for listener in listeners {
+    for mut listener in listeners {
+        core.metrics().handshakes().peer.observe(&mut listener.port);
         let stop = tasks.stop_peers.subscribe();
         let serving = listener.serve(handler.clone(), options(core), stop);
         tasks.peers.spawn_on(serving, runtime);
@@ -72,7 +73,7 @@ pub(super) fn accept_peers(
 
 pub(super) fn accept(
     core: &Arc<Core>,
-    ports: Ports,
+    mut ports: Ports,
     running: &Running,
     tasks: &mut JoinSet<()>,
 ) -> Connector {
@@ -130,6 +131,14 @@ pub(super) fn accept(
         Arc::new(listener.with_v2(v2.clone()))
     };
 
+    let all = [
+        &mut ports.client,
+        &mut ports.client_http,
+        &mut ports.metrics,
+    ];
+    for port in all.into_iter().flatten() {
+        core.metrics().handshakes().client.observe(port);
+    }
     let beside = if ports.client_http.is_empty() {
         Listener::Client
     } else {

@@ -24,7 +24,7 @@ type Series = (&'static str, fn(u64) -> u64);
 const ABSENT: u64 = u64::MAX;
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 34] = [
+const SERIES: [Series; 39] = [
     // Scrapes fail during a restart in minute 10, and from minute 20 to 99. In minute 150, the pod is deleted.
     ("up{job=\"pods\",instance=\"a\"}", |minute| match minute {
         10 | 20..100 => 0,
@@ -138,10 +138,29 @@ const SERIES: [Series; 34] = [
     ("varve_audit_dropped_total", |minute| {
         u64::from(minute >= 20)
     }),
+    // The API server is denied from minute 20 to 39. Another client is denied once in minute 10, and hourly from minute 150.
+    ("varve_compaction_denied{client=\"kubernetes\"}", |minute| {
+        u64::from((20..40).contains(&minute))
+    }),
+    ("varve_compaction_denied{client=\"other\"}", |minute| {
+        u64::from(matches!(minute, 10..70 | 150..))
+    }),
+    (
+        "varve_tls_handshake_failure_age_seconds{reason=\"server_certificate\"}",
+        |minute| handshake_age(minute, 40),
+    ),
+    (
+        "varve_tls_handshake_failure_age_seconds{reason=\"client_certificate\"}",
+        |minute| handshake_age(minute, 100),
+    ),
+    (
+        "varve_tls_handshake_failure_age_seconds{reason=\"no_certificate\"}",
+        |_| 0,
+    ),
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 19] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 22] = [
     ("VarveCommitsDeferred", &[21, 29], &[19, 31]),
     ("VarveDerivedFileFailed", &[27], &[19, 22, 31]),
     (
@@ -173,7 +192,29 @@ const EXPECTED: [(&str, &[u64], &[u64]); 19] = [
     ("VarveQuotaReserveActive", &[22], &[19, 20, 31]),
     ("VarveRequestsRejected", &[35], &[19, 25, 60]),
     ("VarveAuditRecordsDropped", &[21], &[19, 40]),
+    (
+        "VarveCompactionDenied",
+        &[26, 39, 230],
+        &[19, 41, 69, 85, 200],
+    ),
+    (
+        "VarveCertificateRejectedByClients",
+        &[46, 59],
+        &[12, 15, 39, 65, 110],
+    ),
+    (
+        "VarveClientCertificatesRejected",
+        &[106, 119],
+        &[12, 15, 50, 99, 125],
+    ),
 ];
+
+/// One handshake fails in minute 10. From `locked_out`, a client retries every other minute for 20 minutes.
+fn handshake_age(minute: u64, locked_out: u64) -> u64 {
+    let retries = (locked_out..locked_out + 20).step_by(2);
+    let last = retries.chain([10]).filter(|at| *at <= minute).max();
+    last.map_or(1_000_000, |at| 60 * (minute - at) + 30)
+}
 
 /// The flood lasts from minute 40 to 59, but every other scrape misses it.
 fn burst_then_flood(minute: u64) -> u64 {

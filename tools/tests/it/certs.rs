@@ -461,8 +461,10 @@ fn doctor_reports_expiry_instead_of_quorum_loss() {
         fs::write(pki.path(&file), valid).unwrap();
     }
     let run = doctor(patient);
+    // The advice on the handshakes that have just failed mentions expiry as a possible cause.
+    let mut findings = run.out.lines().filter(|line| !line.contains("-> "));
     assert!(
-        run.out.contains("alice.crt is valid") && !run.out.contains("expire"),
+        run.out.contains("alice.crt is valid") && !findings.any(|line| line.contains("expire")),
         "{run:?}"
     );
 }

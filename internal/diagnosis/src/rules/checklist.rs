@@ -4,7 +4,7 @@
 //! etcd reports none of its flags. What the metrics cannot prove either way is a note that says so.
 use std::time::UNIX_EPOCH;
 
-use super::{Examined, Finding, Weight, certificates, lacks_quorum, seconds, storage};
+use super::{Examined, Finding, Weight, certificates, denials, lacks_quorum, seconds, storage};
 
 /// A daily job, with an hour to spare.
 const RECENT_SECONDS: f64 = 25.0 * 3600.0;
@@ -20,7 +20,10 @@ pub fn checklist(members: &[Examined<'_>]) -> Vec<Finding> {
     let mut found = vec![backups(members)];
     // In an outage, advice on flags would distract.
     if !lacks_quorum(members) {
-        found.push(compaction(members));
+        // The last compaction may have been the last one that was permitted.
+        if !denials::is_kubernetes_denied(members) {
+            found.push(compaction(members));
+        }
         found.extend(rejoin(members));
     }
     found.extend(certificates::diagnose(members));

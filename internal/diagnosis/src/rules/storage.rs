@@ -67,10 +67,17 @@ fn reserve(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
         ),
     );
     let steps = [
-        "Compact the history or delete unneeded keys, or start the member with a larger --quota-backend-bytes. To see usage by prefix:",
+        "To see usage by prefix:",
         &Remedy::ShowSpace.for_cluster(),
+        "Delete unneeded keys or increase --quota-backend-bytes. Then discard the history, which undo reads, and resume writes:",
+        &Remedy::FreeSpace.for_cluster(),
     ];
     Some(cluster.advise(finding, &steps))
+}
+
+/// Whether a database is so near its quota that it is time to act. A quota that is not positive is disabled.
+pub fn is_nearly_full(size: i64, quota: i64) -> bool {
+    quota > 0 && size / FULL > quota / 100
 }
 
 fn sizes(member: &Examined<'_>, cluster: &Cluster) -> Vec<Finding> {
@@ -80,16 +87,18 @@ fn sizes(member: &Examined<'_>, cluster: &Cluster) -> Vec<Finding> {
     let (size, used, name) = (status.db_size, status.db_size_in_use, member.name());
     let mut found = Vec::new();
     let quota = member.quota().unwrap_or(0);
-    if quota > 0 && size / FULL > quota / 100 {
+    if is_nearly_full(size, quota) {
         let (size, quota) = (signed_size(size), signed_size(quota));
         let what = format!("Member {name}: database uses {size} of its {quota} quota");
         let why = format!(
             "Writes are rejected once the quota is exceeded.{}",
             cluster.growth
         );
-        let step =
-            "Compact and defragment it, or start the member with a larger --quota-backend-bytes.";
-        found.push(cluster.advise(Finding::bad(what, why), &[step]));
+        let steps = [
+            "Delete unneeded keys or increase --quota-backend-bytes. To discard the history, which undo reads, and defragment:",
+            &Remedy::FreeSpace.for_cluster(),
+        ];
+        found.push(cluster.advise(Finding::bad(what, why), &steps));
     }
     // A Varve gives it back by itself. Without metrics nobody knows what the member is.
     let is_etcd = member

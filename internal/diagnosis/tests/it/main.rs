@@ -1,6 +1,7 @@
 //! Findings about learners and leader placement.
 #![cfg(test)]
 mod checklist;
+mod clients;
 
 use varve_diagnosis::{Examined, Finding, Metrics, Weight, diagnose};
 use varve_proto::etcdserverpb::{Member, StatusResponse};
