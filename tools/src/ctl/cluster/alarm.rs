@@ -5,10 +5,10 @@ use clap::{Args, Subcommand};
 use varve_client::proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_client::proto::etcdserverpb::{AlarmRequest, AlarmResponse, AlarmType};
 
-use super::reclaim::reclaim;
+use super::reclaim::{ensure_full, reclaim};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
-use crate::ctl::output::{Answer, tell};
+use crate::ctl::output::Answer;
 
 #[derive(Debug, Args)]
 #[command(arg_required_else_help = true)]
@@ -26,8 +26,9 @@ enum Command {
     },
     /// Disarm all alarms.
     Disarm {
-        /// Recover from NOSPACE: compact all history, which cannot be undone, defragment every member,
-        /// and disarm only that alarm.
+        /// Recover from a full database: compact all history, which cannot be undone, defragment every
+        /// member, and disarm only NOSPACE. Fails without compacting unless that alarm is active or a
+        /// member is above 80% of its quota.
         #[arg(long)]
         compact: bool,
         #[arg(hide = true)]
@@ -58,7 +59,7 @@ impl Alarm {
                 .any(|it| it.alarm() == AlarmType::Corrupt);
             (active.alarms).retain(|it| it.alarm() == AlarmType::Nospace);
             if active.alarms.is_empty() {
-                return tell("there is no NOSPACE alarm, so nothing was compacted");
+                ensure_full(context, &client).await?;
             }
             if is_corrupt {
                 let text = "failed to compact: the CORRUPT alarm is active; resolve that first. See 'Data inconsistency' in the guide";
@@ -81,7 +82,7 @@ impl Alarm {
         if failed.is_empty() {
             return Ok(());
         }
-        let text = "failed to free space on some members, so any alarms of theirs stay active";
+        let text = "failed to free space on some members, so they may still reject writes, and keep any alarm";
         Err(Failure::new(Exit::Error, text))
     }
 }

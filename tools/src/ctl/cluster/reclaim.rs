@@ -1,10 +1,13 @@
 //! Frees the space of a cluster's history, for `alarm disarm --compact`.
+use std::time::Duration;
+
 use varve_client::proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, MemberListRequest, RangeRequest, ResponseHeader,
     StatusRequest, StatusResponse,
 };
 use varve_client::{Client, Error};
 use varve_diagnosis::units::signed_size;
+use varve_diagnosis::{Metrics, is_nearly_full};
 use varve_proto::rpc::RpcError;
 
 use crate::ctl::care::survey::{self, Seen};
@@ -13,9 +16,69 @@ use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
 use crate::ctl::output::{tell, text};
 
+/// Varve 0.5 updates the reserve's metric only this often.
+const RESERVE_REFRESH: Duration = Duration::from_millis(500);
+
+/// Near its quota, a member of a Kubernetes store rejects writes without an alarm.
+fn is_reserve_active(metrics: &Metrics) -> bool {
+    metrics.sum("varve_quota_reserve_active") >= Some(1.0)
+}
+
+/// Releases before 3.6 do not have the quota in their status.
+#[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
+fn quota(status: &StatusResponse, metrics: &Metrics) -> Option<i64> {
+    match status.db_size_quota {
+        0 => (metrics.sum("etcd_server_quota_backend_bytes")).map(|quota| quota as i64),
+        quota => Some(quota),
+    }
+}
+
+/// Fails unless a member is short of space. Without that or an alarm, a compaction would cost the history and cure nothing.
+pub(super) async fn ensure_full(context: &Context, client: &Client) -> Result<(), Failure> {
+    let request = MemberListRequest::default();
+    let list = checked(client, client.member_list(request).await)?;
+    let members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
+    let mut unknown = Vec::new();
+    for seen in members {
+        let status = seen.status.as_ref().ok();
+        match status.and_then(|it| Some((it.db_size, quota(it, &seen.metrics)?))) {
+            _ if is_reserve_active(&seen.metrics) => return Ok(()),
+            Some((size, quota)) if is_nearly_full(size, quota) => return Ok(()),
+            Some(_) => {}
+            None => unknown.push(seen.name()),
+        }
+    }
+    let next = if unknown.is_empty() {
+        "If writes still fail, run varvectl doctor".to_owned()
+    } else {
+        let names = unknown.join(", ");
+        format!("These members could not be checked, so add them to --endpoints: {names}")
+    };
+    let text = format!(
+        "nothing was compacted: there is no NOSPACE alarm, and no database is known to be near its quota. {next}"
+    );
+    Err(Failure::new(Exit::Error, text::line(&text)))
+}
+
+/// Whether the member at `url` still rejects writes to keep its reserve.
+async fn keeps_reserve(context: &Context, url: &str) -> Result<bool, Failure> {
+    let http = Http::new(&context.global)?;
+    for _ in 0..4 {
+        let reply = http.metrics(url).await.map_err(|cause| {
+            let text = format!("failed to check whether it accepts writes: {cause}");
+            Failure::new(Exit::Error, text)
+        })?;
+        if !is_reserve_active(&Metrics::parse(&reply.body)) {
+            return Ok(false);
+        }
+        tokio::time::sleep(RESERVE_REFRESH).await;
+    }
+    Ok(true)
+}
+
 /// Compacts to the current revision, and defragments one member after another, because etcd serves no requests meanwhile.
 ///
-/// Returns the IDs of the members on which that failed, or which are still over their quota.
+/// Returns the IDs of the members on which that failed, or which are still full.
 pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u64>, Failure> {
     let request = MemberListRequest { linearizable: true };
     let list = checked(client, client.member_list(request).await)?;
@@ -132,12 +195,7 @@ async fn shrink(
         client.status(StatusRequest {}).await.map(Some)
     };
     let after = checked(&client, context.scan(&client, work).await)?;
-    // Releases before 3.6 do not have the quota in their status.
-    #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
-    let quota = match before.db_size_quota {
-        0 => (seen.metrics.sum("etcd_server_quota_backend_bytes")).map(|quota| quota as i64),
-        quota => Some(quota),
-    };
+    let quota = quota(&before, &seen.metrics);
     let exceeds_quota = |bytes: i64| quota.is_some_and(|quota| (1..=bytes).contains(&quota));
     let Some(after) = after else {
         let text = format!(
@@ -162,6 +220,11 @@ async fn shrink(
     if exceeds_quota(after.db_size) {
         return Err(fail(format!(
             "its live data ({size}) exceeds the quota; delete keys or increase --quota-backend-bytes, and repeat this command"
+        )));
+    }
+    if is_reserve_active(&seen.metrics) && keeps_reserve(context, url).await? {
+        return Err(fail(format!(
+            "its live data ({size}) leaves only the reserve for Kubernetes' compactor; delete keys or increase --quota-backend-bytes, and repeat this command"
         )));
     }
     let unknown = quota.map_or("; its quota is unknown", |_| "");

@@ -10,9 +10,17 @@ use crate::cluster::group::{Group, Seat, field, wait_for};
 use crate::cluster::operator::{copy_dir, value};
 use crate::cluster::repair::VALUE;
 
+mod denials;
+mod handshakes;
+
 /// The only command in the finding that mentions `summary`.
 fn doctor(group: &Group, flags: &[&str], summary: &str) -> String {
-    let commands: Vec<_> = wait_for(summary, || {
+    let [command] = commands(group, flags, summary).try_into().unwrap();
+    command
+}
+
+fn commands(group: &Group, flags: &[&str], summary: &str) -> Vec<String> {
+    wait_for(summary, || {
         let args = [&["doctor", "-w=json"], flags].concat();
         let report = group.try_ctl(&[0], &args).stdout;
         let report: Value = serde_json::from_slice(&report).ok()?;
@@ -27,9 +35,7 @@ fn doctor(group: &Group, flags: &[&str], summary: &str) -> String {
             .map(str::to_owned)
             .collect();
         (!commands.is_empty()).then_some(commands)
-    });
-    let [command] = commands.try_into().unwrap();
-    command
+    })
 }
 
 fn raise(group: &Group, alarm: AlarmType) {
@@ -60,7 +66,7 @@ pub(super) fn show_space(_: Remedy) {
     let group = cluster(1, &["--quota-backend-bytes=1500000"]);
     group.ctl(&[0], &["put", "compact_rev_key", "1"]);
     assert!(!(0..1000).all(|_| put_large(&group)));
-    let report = run(&group, &doctor(&group, &[], "near the quota"), 0);
+    let report = run(&group, &commands(&group, &[], "near the quota")[0], 0);
     assert!(report.contains("MiB") || report.contains("KiB"), "{report}");
 }
 
@@ -91,12 +97,15 @@ pub(super) fn check_users(_: Remedy) {
 }
 
 /// Incompressible, so that every engine needs the space.
-fn put_large(group: &Group) -> bool {
-    let value: String = std::iter::repeat_with(fastrand::alphanumeric)
+fn large_value() -> String {
+    std::iter::repeat_with(fastrand::alphanumeric)
         .take(100_000)
-        .collect();
+        .collect()
+}
+
+fn put_large(group: &Group) -> bool {
     group
-        .try_ctl(&[0], &["put", "large", &value])
+        .try_ctl(&[0], &["put", "large", &large_value()])
         .status
         .success()
 }
@@ -142,7 +151,7 @@ pub(super) fn free_space(_: Remedy) {
         // Without the alarm, a repetition must neither cost the history nor disarm another alarm.
         let before = format!("--rev={}", revision(&group) - 1);
         raise(&group, AlarmType::Corrupt);
-        assert!(run(&group, &command, 0).contains("nothing was compacted"));
+        assert!(run(&group, &command, 1).contains("nothing was compacted"));
         assert!(group.ctl(&[0], &["alarm", "list"]).contains("CORRUPT"));
         group.ctl(&[0], &["alarm", "disarm"]);
         group.ctl(&[0], &["get", "account", &before]);
@@ -160,6 +169,36 @@ fn the_alarm_stays_while_live_keys_exceed_the_quota() {
     let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
     assert!(refusal.contains("exceeds the quota"), "{refusal}");
     assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
+}
+
+#[test]
+fn the_reserve_is_freed_although_it_raises_no_alarm() {
+    for engine in [BTREE, LSM] {
+        let group = cluster(3, &[engine, "--quota-backend-bytes=1500000"]);
+        group.ctl(&[0], &["put", "compact_rev_key", "1"]);
+        assert!(!(0..1000).all(|_| put_large(&group)));
+        run(&group, &commands(&group, &[], "near the quota")[1], 0);
+        assert!((0..5).all(|_| put_large(&group)));
+    }
+}
+
+#[test]
+fn freeing_space_fails_while_live_keys_reach_the_reserve() {
+    let mut group = cluster(1, &[BTREE]);
+    group.ctl(&[0], &["put", "compact_rev_key", "1"]);
+    for key in 0..13 {
+        group.ctl(&[0], &["put", &format!("live/{key}"), &large_value()]);
+    }
+    group.seats[0].stop();
+    group.flags.push("--quota-backend-bytes=1550000".to_owned());
+    group.restart(0);
+    assert!(!put_large(&group));
+    let command = &commands(&group, &[], "near the quota")[1];
+    let refusal = run(&group, command, 1);
+    assert!(refusal.contains("delete keys"), "{refusal}");
+    group.ctl(&[0], &["del", "--prefix", "live/"]);
+    run(&group, command, 0);
+    assert!(put_large(&group));
 }
 
 fn full() -> Group {
