@@ -33,6 +33,7 @@ ARCHIVE = {
     "extraVolumes": [{"name": "archive", "persistentVolumeClaim": {"claimName": "archive"}}],
     "extraVolumeMounts": [{"name": "archive", "mountPath": "/archive"}],
 }
+NEW = {"extraArgs": ["--initial-cluster-state=new"]}
 
 
 class Release(unittest.TestCase):
@@ -146,7 +147,7 @@ class Manifests(Release):
         for values, seconds in [({}, 40), ({"dnsCacheSeconds": 60}, 70), ({"dnsCacheSeconds": 0}, None)]:
             self.deploy(**values)
             self.assertEqual(delay("db"), seconds)
-        self.assertNotIn("initialDelaySeconds", self.helm("template", "--kube-version=1.34.0", members=1))
+        self.assertNotIn("initialDelaySeconds", self.helm("template", "--kube-version=1.34.0", members=1, **NEW))
         self.kubectl("apply", "-f", str(MANIFEST))
         self.assertEqual(delay("varve"), 40)
 
@@ -240,7 +241,7 @@ class Manifests(Release):
         }
         cases: list[tuple[dict[str, Any], list[str], list[str]]] = [
             ({}, ["db-root-tls", "db-auth", "PodDisruptionBudget"], ["--archive"]),
-            ({"members": 1, "tls": {"source": "none"}}, ["db-auth"], ["https", "PodDisruptionBudget"]),
+            ({"members": 1, "tls": {"source": "none"}, **NEW}, ["db-auth"], ["https", "PodDisruptionBudget"]),
             ({"tls": {"source": "existing"}, "auth": {"enabled": False}}, ["db-member-tls"], ['"Secret"', "db-auth"]),
             ({"tls": cert_manager | {"clientCertAuth": False}}, ['"Certificate"'], ["db-root-tls"]),
             ({"replicas": 5, "tls": {"clientCertAuth": False}}, ["--join-password-file"], ["--join-cert-file"]),
@@ -265,6 +266,13 @@ class Manifests(Release):
         self.rejects("clusterToken", restore=["restore"])
         for section, key in [("auth", "enabled"), ("tls", "clientCertAuth"), ("tls", "days"), ("archive", "url")]:
             self.rejects(key, **{section: {key: None}})
+
+    def test_a_template_of_one_member_needs_its_cluster_state(self) -> None:
+        template = partial(self.helm, "template", "--kube-version=1.34.0")
+        self.assertRaisesRegex(CommandError, "initial-cluster-state=existing", template, members=1)
+        self.assertNotIn("db-created", template(members=1, **NEW))
+        # Applied together with the pods, the record would keep them from creating the cluster.
+        self.assertNotIn("INITIAL_CLUSTER_STATE", template())
 
     def test_a_large_retention_stays_an_integer(self) -> None:
         rendered = self.helm("template", "--kube-version=1.34.0", autoCompactionRetention=1_000_000)
@@ -300,7 +308,7 @@ class Manifests(Release):
         self.assertEqual(self.secret("db-root-password"), {"password": "new"})
         self.kubectl("annotate", "pvc", "--all", "varve/restore-job-")
         upgrade = json.loads(self.helm("upgrade", "--no-hooks", "-ojson", restore=[]))
-        self.assertEqual([hook["name"] for hook in upgrade["hooks"]], ["db-auth"])
+        self.assertEqual({hook["name"] for hook in upgrade["hooks"]}, {"db-auth", "db-created"})
         self.assertEqual(self.secret("db-root-password"), {"password": "new"})
 
     def test_only_pods_of_removed_members_are_dropped(self) -> None:
@@ -327,7 +335,7 @@ class Manifests(Release):
         self.rejects("from 3 to 5: set replicas", members=5)
         self.rejects("TLS on or off", tls={"source": "none"})
         self.rejects("installed cluster", restore=["restore"], clusterToken="2")
-        without_lookups = self.helm("template", "--kube-version=1.34.0", members=1)
+        without_lookups = self.helm("template", "--kube-version=1.34.0", members=1, **NEW)
         with self.assertRaisesRegex(CommandError, r"spec\.volumeClaimTemplates: .*field is immutable"):
             self.kubectl("apply", "--dry-run=server", "-f-", stdin=without_lookups)
         [template] = json.loads(self.kubectl("get", "statefulset/db", "-ojson"))["spec"]["volumeClaimTemplates"]
@@ -579,6 +587,19 @@ class Lifecycle(Release):
         grown = self.resize(3)
         self.wipe("db-0")
         self.assertEqual(len(self.check("wiped volume") - grown), 1)
+
+    def test_lost_volumes_start_a_new_cluster_only_after_a_reinstall(self) -> None:
+        def is_refused() -> bool:
+            return any(pod.process.poll() for pod in list(self.node.pods.values()) if pod.container["name"] == "varve")
+
+        self.values["members"] = 1
+        for auth in (True, False):
+            self.helm("install", auth={"enabled": auth})
+            self.assertIn(f"Authentication Status: {str(auth).lower()}", self.ctl("auth", "status"))
+            self.wipe("db-0")
+            wait_for("the empty member to exit", is_refused)
+            self.uninstall()
+            self.kubectl("delete", "pvc", "--selector=app.kubernetes.io/instance=db")
 
     def test_one_plaintext_member_is_restored_as_five_with_tls(self) -> None:
         self.enable_archive()

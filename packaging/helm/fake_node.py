@@ -37,8 +37,9 @@ class Pod:
         self.projected: dict[str, dict[str, str]] = {}
         self.status: object = None
         self.started = self.ready = False
-        volumes = {volume["name"]: volume for volume in self.spec["volumes"]}
-        self.mounts = {mount["mountPath"][1:]: volumes[mount["name"]] for mount in self.container["volumeMounts"]}
+        volumes = {volume["name"]: volume for volume in self.spec.get("volumes", [])}
+        mounts = self.container.get("volumeMounts", [])
+        self.mounts = {mount["mountPath"][1:]: volumes[mount["name"]] for mount in mounts}
         number = next(ADDRESSES)
         self.address, self.netns = f"{SUBNET}.{number}", f"pod{number}"
         self.root = node.api.work / self.netns
@@ -54,7 +55,12 @@ class Pod:
 
         self.env: dict[str, str] = {}
         for source in self.container.get("envFrom", []):
-            self.env |= node.api.secret(node.namespace, source["secretRef"]["name"])
+            if secret := source.get("secretRef"):
+                self.env |= node.api.secret(node.namespace, secret["name"])
+            else:
+                selector = f"fieldSelector=metadata.name={source['configMapRef']['name']}"
+                for found in node.api.get(node.namespace, f"configmaps?{selector}")["items"]:
+                    self.env |= found.get("data", {})
         for variable in self.container.get("env", []):
             field = variable.get("valueFrom", {}).get("fieldRef", {}).get("fieldPath", "").removeprefix("metadata.")
             self.env[variable["name"]] = self.metadata[field] if field else self.expand(variable["value"])

@@ -74,3 +74,31 @@ fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
         }
     }
 }
+
+/// The Helm chart sets this state once its cluster exists.
+#[test]
+fn an_existing_sole_member_restores_from_its_archive_and_never_starts_empty() {
+    require_varve();
+    let (dir, archive, unrelated) = (scratch(), scratch(), scratch());
+    let flag =
+        |archive: &tempfile::TempDir| format!("--archive=file://{}", archive.path().display());
+    let mut member = Member::new(dir.path());
+    member.flags.push(flag(&archive));
+    let server = member.start();
+    block_on(async { Client::connect(&server).await.put("key", "value").await });
+    server.stop();
+
+    std::fs::remove_dir_all(&member.data_dir).unwrap();
+    let own_archive = member.flags.pop().unwrap();
+    member
+        .flags
+        .push("--initial-cluster-state=existing".to_owned());
+    member.start_refused();
+    member.flags.push(flag(&unrelated));
+    member.start_refused();
+    std::fs::remove_dir_all(&member.data_dir).unwrap();
+    *member.flags.last_mut().unwrap() = own_archive;
+    let server = member.start();
+    let stored = block_on(async { Client::connect(&server).await.all(0).await });
+    assert_eq!(stored.kvs[0].value, "value");
+}

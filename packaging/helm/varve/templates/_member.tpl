@@ -78,9 +78,14 @@ spec:
         {{- range .Values.extraEnv }}
         - {{ toJson . }}
         {{- end }}
-      {{- with .Values.archive.credentialsSecret }}
+      {{- if or .Values.archive.credentialsSecret (include "varve.needsRecord" .) }}
       envFrom:
+        {{- with .Values.archive.credentialsSecret }}
         - secretRef: {name: {{ quote . }}}
+        {{- end }}
+        {{- if include "varve.needsRecord" . }}
+        - configMapRef: {name: {{ include "varve.name" . }}-created, optional: true}
+        {{- end }}
       {{- end }}
       ports:
         - {name: client, containerPort: 2379}
@@ -126,6 +131,15 @@ spec:
     - name: password
       secret: {secretName: {{ include "varve.passwordSecret" . | quote }}, defaultMode: 0440}
     {{- end }}
+{{- end }}
+
+{{/*
+Returns "true" if empty pods would create a cluster without the record in created.yaml, or nothing. With replicas they only
+join, and a state in extraArgs or extraEnv is the operator's choice.
+*/}}
+{{- define "varve.needsRecord" -}}
+{{- $hasState := list .Values.extraArgs .Values.extraEnv | toJson | regexMatch "(?i)initial.cluster.state" }}
+{{- if not (or .Values.replicas $hasState) }}true{{ end }}
 {{- end }}
 
 {{/* Takes the root context and a pod name. Returns "true" or nothing. */}}

@@ -175,7 +175,7 @@ impl Repair<'_> {
         let Examination { journal, scan, .. } = &found;
         let is_wal_proven =
             found.is_wal_proven() || ignores_extent && scan.origin() == Origin::Empty;
-        let may_restore = config.archive.is_some() && config.initial_cluster_is_new && !has_wal;
+        let may_restore = self.may_restore() && !has_wal;
         let peers = self.peers_of(&found);
         let had_peers = found.local.finding == Finding::LostEntries
             || found.local.has_no_data() && !peers.is_empty();

@@ -24,6 +24,15 @@ use crate::seeded::RecoveryBug;
 const ELECTION: u32 = 3;
 
 impl Repair<'_> {
+    /// Whether an empty member consults its archive. With the state `existing`, it gets its data from its peers, if it has any.
+    pub(super) fn may_restore(&self) -> bool {
+        let config = self.config;
+        let is_alone = config.initial_cluster.len() == 1
+            && config.join.is_none()
+            && config.discovery.is_none();
+        config.archive.is_some() && (config.initial_cluster_is_new || is_alone)
+    }
+
     /// The ID of the cluster in which a start would make this member the only voter.
     pub(super) fn sole_voter_of(&self, found: &Examination) -> Option<u64> {
         let config = self.config;
@@ -34,10 +43,9 @@ impl Repair<'_> {
         let members = config
             .initial_cluster
             .members(&config.initial_cluster_token);
+        let may_start = config.initial_cluster_is_new || self.may_restore();
         match &members.ok()?[..] {
-            [own] if config.initial_cluster_is_new && config.discovery.is_none() => {
-                Some(cluster_id([own.id]))
-            }
+            [own] if may_start && config.discovery.is_none() => Some(cluster_id([own.id])),
             _ => None,
         }
     }
