@@ -8,5 +8,5 @@ etcd:
       - https://10.0.0.2:2379
       - https://10.0.0.3:2379
     caFile: /etc/kubernetes/pki/varve/ca.crt
-    certFile: /etc/kubernetes/pki/varve/client.crt
-    keyFile: /etc/kubernetes/pki/varve/client.key
+    certFile: /etc/kubernetes/pki/varve/apiserver.crt
+    keyFile: /etc/kubernetes/pki/varve/apiserver.key

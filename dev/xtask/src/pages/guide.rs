@@ -38,8 +38,8 @@ const LONG_RUN: &str = "<!-- long run -->";
 /// Variables that name directories of programs: a genuine etcd, Kubernetes and kine.
 const FURTHER_PROGRAMS: [&str; 3] = ["VARVE_ETCD_DIR", "VARVE_KUBERNETES", "VARVE_KINE"];
 
-/// Names an API server that takes precedence over the one in `VARVE_KUBERNETES`.
-const API_SERVER: &str = "VARVE_KUBERNETES_APISERVER";
+/// Variables that name one program. That API server takes precedence over the one in `VARVE_KUBERNETES`.
+const SINGLE_PROGRAMS: [&str; 2] = ["VARVE_KUBERNETES_APISERVER", "VARVE_PROMETHEUS"];
 
 /// The client ports of the servers and proxies that the pages start.
 const CLIENT_PORTS: [u16; 4] = [2379, 2479, 2579, 23790];
@@ -118,12 +118,12 @@ fn ensure_named_in_ci(root: &Path, page: &Path) -> Result<()> {
 
 /// Where the session looks for programs: what was built, what the environment names, then the system.
 fn search_path(target: &Path) -> Result<OsString> {
-    let api_server = std::env::var_os(API_SERVER).map(PathBuf::from);
+    let single = SINGLE_PROGRAMS.iter().filter_map(std::env::var_os);
     let further = FURTHER_PROGRAMS.iter().filter_map(std::env::var_os);
     let system = std::env::var_os("PATH").unwrap_or_default();
     let all = [target.join("debug"), target.join("debug/examples")]
         .into_iter()
-        .chain(api_server.and_then(|file| file.parent().map(Path::to_path_buf)))
+        .chain(single.filter_map(|file| Path::new(&file).parent().map(Path::to_path_buf)))
         .chain(further.map(PathBuf::from))
         .chain(std::env::split_paths(&system));
     std::env::join_paths(all).context("a directory's name has a colon")
