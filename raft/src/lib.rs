@@ -48,6 +48,7 @@ pub use message::{
 };
 pub use node::{Peer, RawNode, SnapshotStatus};
 pub use quorum::{JointConfig, MajorityConfig, NodeSet, VoteResult};
+pub use raft::{Abstention, UNKNOWN_VOTE};
 pub use read_index::ReadState;
 pub use ready::{Ready, SoftState};
 pub use role::StateRole;

@@ -6,9 +6,11 @@
 //! # Invariants
 //! 1. `messages` may leave at once, and none is for this node. Everything that vouches for this
 //!    node's log or vote waits in `after_append` until what it vouches for is durable.
-//! 2. `vote` belongs to `term`; neither is ever taken back within a term.
+//! 2. `vote` belongs to `term`; neither is ever taken back within a term. Only the end of an
+//!    [`Abstention`] replaces [`UNKNOWN_VOTE`].
 //! 3. A leader has progress of the members of the active configuration, and only of them.
 
+mod abstention;
 mod election;
 mod follower;
 mod leader;
@@ -22,6 +24,7 @@ mod step;
 mod tick;
 mod transfer;
 
+pub use abstention::{Abstention, UNKNOWN_VOTE};
 pub(crate) use receipts::Extensions;
 pub(crate) use step::AppliedEntries;
 
@@ -47,6 +50,9 @@ pub(crate) struct Raft<S> {
     pub(crate) term: Term,
     /// Whom this node voted for in `term`.
     pub(crate) vote: Option<NodeId>,
+    pub(crate) abstention: Option<Abstention>,
+    /// `config.pre_vote` outside of an abstention.
+    configured_pre_vote: bool,
     pub(crate) role: Role,
     pub(crate) log: RaftLog<S>,
     pub(crate) tracker: Tracker,
@@ -78,6 +84,8 @@ impl<S: Storage> Raft<S> {
             id,
             term: Term::ZERO,
             vote: None,
+            abstention: None,
+            configured_pre_vote: config.pre_vote,
             role: Role::default(),
             log,
             tracker: Tracker::new(InflightLimits {
@@ -105,6 +113,7 @@ impl<S: Storage> Raft<S> {
             raft.log.load_committed(Index::new(hard_state.commit))?;
             raft.term = Term::new(hard_state.term);
             raft.vote = NodeId::new(hard_state.vote);
+            raft.abstention = (hard_state.vote == UNKNOWN_VOTE).then_some(Abstention::CatchingUp);
         }
         if raft.config.applied > 0 {
             raft.log.applied_to(Index::new(raft.config.applied), 0)?;
@@ -152,18 +161,19 @@ impl<S: Storage> Raft<S> {
     pub(crate) fn hard_state(&self) -> HardState {
         HardState {
             term: self.term.get(),
-            vote: NodeId::number(self.vote),
+            vote: self.stored_vote(),
             commit: self.log.committed().get(),
         }
     }
 
-    /// Whether this node could lead: a voter that is not waiting for a snapshot to be applied.
+    /// Whether this node could lead: a voter that is not waiting for a snapshot to be applied, or for entries that it may have lost.
     pub(crate) fn promotable(&self) -> bool {
         self.tracker
             .progress
             .get(self.id)
             .is_some_and(|own| !own.is_learner)
             && !self.log.has_unstable_snapshot()
+            && self.abstention != Some(Abstention::CatchingUp)
     }
 
     /// Sends a message, now or when the log is durable, with sender and term filled in.

@@ -26,6 +26,7 @@ use crate::request_id::RequestIds;
 use crate::state_machine::{Observer, Transport};
 use crate::status::Published;
 
+mod abstention;
 mod acks;
 mod behind;
 mod configuration;
@@ -50,6 +51,7 @@ mod stall;
 mod transfer;
 mod waiting;
 
+use abstention::Proofs;
 use acks::Acknowledgements;
 use behind::Behind;
 use contact::Contact;
@@ -165,6 +167,7 @@ pub(crate) struct Driver {
     /// The only voter does not wait for an election timeout.
     campaigns_at_once: bool,
     first_election: FirstElection,
+    proofs: Proofs,
     election_log: ElectionLog,
     /// The configuration that the core runs with.
     configuration: ConfState,
@@ -194,6 +197,7 @@ impl Driver {
             ticks: 0,
             now: Duration::ZERO,
             held: HeldCommits::new(limits.commit_delay),
+            proofs: Proofs::new(parts.read_contexts.next_id()),
             reads: ReadRounds::new(
                 parts.read_contexts,
                 limits.gathering_reads,
@@ -243,6 +247,7 @@ impl Driver {
     /// Takes the configuration of the start, and whether the cluster is new. With `early` the first election need not wait: the only
     /// voter campaigns as soon as it may, any other member has all but one of its ticks behind it.
     pub(crate) fn start(&mut self, conf_state: &ConfState, is_new: bool, early: bool) {
+        self.begin_abstention();
         self.campaigns_at_once = early;
         self.first_election = FirstElection::new(is_new);
         self.log_configuration.clone_from(conf_state);
@@ -292,6 +297,7 @@ impl Driver {
         self.send(due.into_iter().collect());
         self.settle_transfers();
         self.watch_contact();
+        self.watch_abstention();
         self.watch_disk();
         self.place_leader();
         self.trim_log();
@@ -343,6 +349,8 @@ impl Driver {
                 self.first_election.reached(id);
                 self.campaign_early();
             }
+            Event::Voters { id, count } => self.proofs.count_voters(id, count),
+            Event::Grown => self.stop_founding(),
             Event::Down { id } => self.peer_down(id),
             Event::Export { done } if self.is_fenced() => done(Err(RequestError::Fenced)),
             Event::Export { done } => self.exports.push(ApplyJob::ExportTo(done)),
@@ -448,6 +456,7 @@ impl Driver {
             // Its entries are in the messages too; what is left are vectors for the next one.
             self.raw.recycle(ready);
             merge_appends(&mut peers);
+            self.write_witnesses_needed(&mut peers);
             // A successor can win its election and ask about the transfer before `send` returns.
             #[cfg(feature = "seeded-bugs")]
             if !self.publishes_late {
@@ -514,6 +523,14 @@ impl Driver {
     }
 
     fn step(&mut self, message: Message) {
+        if self.raw.abstention().is_some() {
+            self.step_abstaining(message);
+        } else {
+            self.step_core(message);
+        }
+    }
+
+    fn step_core(&mut self, message: Message) {
         if message.term >= self.published.term.load(Ordering::Relaxed) {
             if matches!(
                 message.r#type(),

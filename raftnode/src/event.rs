@@ -43,6 +43,10 @@ pub(crate) enum Event {
     },
     /// The transport has reached this member.
     Reached { id: u64 },
+    /// This member lists so many voters.
+    Voters { id: u64, count: usize },
+    /// A member was added to the cluster after its creation.
+    Grown,
     /// This member's process is gone.
     Down { id: u64 },
     /// Requests the applied state.

@@ -373,6 +373,19 @@ impl Node {
         let _full = self.offer_inside(Event::Reached { id });
     }
 
+    /// Reports how many voters the member `id` lists. A node that [abstains](Published::abstains) needs that to become the
+    /// second voter beside etcd or a release before 0.6. Other peers report it in their messages.
+    pub fn report_voters(&self, id: u64, count: usize) {
+        // If the queue is full, the node keeps waiting, which is safe.
+        let _full = self.offer_inside(Event::Voters { id, count });
+    }
+
+    /// Reports that the cluster has a member besides its initial ones, so that this one must not create it again.
+    pub(crate) fn report_grown(&self) {
+        // If the queue is full, that member's next attempt is reported.
+        let _full = self.offer_inside(Event::Grown);
+    }
+
     /// Reports evidence that a member's process is gone, such as a closed stream followed by a refused connection. If it
     /// was the leader, the survivors hold an election without waiting for the timeout. A false report is safe.
     pub fn report_down(&self, id: u64) {

@@ -3,6 +3,7 @@
 mod config;
 mod data_dir;
 mod error;
+mod forced;
 mod host;
 mod leader;
 mod machine;
@@ -97,8 +98,11 @@ const MAX_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 ///   one, and start it. Then add members with new IDs.
 /// - The list of initial members identifies the cluster. Pass the same list at every start, including to members that
 ///   join later.
-/// - A member that lost its directory has also lost its votes and acknowledged entries. Do not restart it empty: remove
-///   it, and add a member with a new ID.
+/// - A member with an empty directory votes only in the cluster's first election, or once it has caught up with a leader that
+///   has a quorum without it. One of two voters catches up from the other. If the leader remembers entries that it has lost,
+///   it fails: transfer the leadership and start it again, or replace it with a member with a new ID.
+/// - The only initial member waits for an election timeout before it creates the cluster. If it has lost its directory, and no
+///   member that was added since reaches it in that time, it creates a second cluster.
 /// - Commands are not applied while `ReplicatedState::snapshot` runs, and a snapshot must fit in memory next to the
 ///   state.
 pub struct Replica<S: ReplicatedState> {
@@ -138,12 +142,19 @@ impl<S: ReplicatedState> Replica<S> {
             None => PeerListener::bind(&url, server_tls)?,
         };
         let fs = RealFs::shared();
-        let boot = data_dir::open(&fs, &config)?;
+        let boot = data_dir::open_to_start(&fs, &config)?;
+        let founder = match &config.initial_members[..] {
+            [founder] => Some(founder.id),
+            _ => None,
+        };
+        // If it has lost its directory, the cluster may have grown, and must have the time to reach it.
+        let listens = founder == Some(id) && boot.term() <= 1;
 
         // Members may be given copies of one `NodeConfig`, also across restarts.
         let node_config = NodeConfig {
             jitter_seed: config.node.jitter_seed ^ id,
             started_unix_ms: NodeConfig::new(SystemTime::now()).started_unix_ms,
+            advance_first_election: config.node.advance_first_election && !listens,
             ..config.node
         };
         let election_ticks = u32::try_from(node_config.election_ticks).unwrap_or(u32::MAX);
@@ -169,8 +180,12 @@ impl<S: ReplicatedState> Replica<S> {
         });
         let (transport, observer) = (Arc::new(peers.clone()), Arc::clone(&shared));
         let node = Node::start(boot, &node_config, machine, transport, observer)?;
+        if let Some(founder) = founder.filter(|founder| *founder != id) {
+            node.report_voters(founder, 2);
+        }
         peers.bind(Arc::new(Host {
             id,
+            initial_members: config.initial_members.iter().map(|it| it.id).collect(),
             node: node.clone(),
             shared: Arc::clone(&shared),
         }));

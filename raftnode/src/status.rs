@@ -37,6 +37,7 @@ pub struct Published {
     pub(crate) leader: AtomicU64,
     pub(crate) is_leader: AtomicBool,
     pub(crate) is_learner: AtomicBool,
+    pub(crate) abstains: AtomicBool,
     /// The configuration has one voter, this member.
     pub(crate) is_sole_voter: AtomicBool,
     /// A quorum has confirmed that this member leads since the process last stood still.
@@ -93,6 +94,7 @@ impl Published {
             leader: AtomicU64::default(),
             is_leader: AtomicBool::default(),
             is_learner: AtomicBool::default(),
+            abstains: AtomicBool::default(),
             is_sole_voter: AtomicBool::default(),
             is_confirmed: AtomicBool::default(),
             last_tick: AtomicU64::default(),
@@ -159,6 +161,12 @@ impl Published {
 
     pub(crate) fn leader_priority(&self) -> u16 {
         self.priority.load(Ordering::Relaxed)
+    }
+
+    /// Whether this member started with an empty log, and has neither voted in its cluster's first election nor caught up since.
+    /// It may have lost entries, so it counts toward no quorum that could lack them.
+    pub fn abstains(&self) -> bool {
+        self.abstains.load(Ordering::Relaxed)
     }
 
     /// Whether this member is a learner that [serves clients](crate::Node::set_serve_as_learner).

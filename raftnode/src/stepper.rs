@@ -100,6 +100,15 @@ impl Stepper {
         }
     }
 
+    /// Enables a seeded bug: a member that started with an empty log votes at once.
+    #[cfg(feature = "seeded-bugs")]
+    #[doc(hidden)]
+    pub fn trust_empty_log(&mut self) {
+        if let Some(roles) = &mut self.roles {
+            roles.raft.driver.abstain(None);
+        }
+    }
+
     /// Time since the start.
     pub fn now(&self) -> Duration {
         self.clock.now()

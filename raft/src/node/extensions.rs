@@ -1,4 +1,4 @@
-//! Optional behavior that hides a slow disk or a failed leader from clients. All of it is off by default.
+//! Optional behavior that hides a slow disk or a failed leader from clients, or that makes a lost log safe. All of it is off by default.
 
 use std::ops::ControlFlow;
 
@@ -9,6 +9,7 @@ use super::RawNode;
 use crate::error::Error;
 use crate::ids::{Index, Term};
 use crate::message::{local, proposal};
+use crate::raft::Abstention;
 use crate::storage::{Storage, StorageResult};
 
 impl<S: Storage> RawNode<S> {
@@ -21,6 +22,29 @@ impl<S: Storage> RawNode<S> {
     /// Whether this node is the leader, or the leader of the current term has announced the extensions.
     pub fn leader_has_extensions(&self) -> bool {
         self.raft.leader_has_extensions()
+    }
+
+    /// Begins, changes or ends an abstention. At its end, the node's vote in this term goes to the leader.
+    pub fn set_abstention(&mut self, abstention: Option<Abstention>) {
+        self.raft.set_abstention(abstention);
+    }
+
+    /// The current abstention, which a restart keeps.
+    pub fn abstention(&self) -> Option<Abstention> {
+        self.raft.abstention
+    }
+
+    /// How many voters, including this one, have every committed entry between them. If they would be a quorum by themselves,
+    /// or a pending conf change leaves the number open, it is at least the number of voters.
+    pub fn witnesses_needed(&self) -> u64 {
+        self.raft.witnesses_needed()
+    }
+
+    /// The term and the index of the last entry, which may not be durable yet. The term is 0 if it cannot be read.
+    pub fn last_position(&self) -> (u64, u64) {
+        let log = &self.raft.log;
+        let last = log.last_index();
+        (log.term(last).map_or(0, Term::get), last.get())
     }
 
     /// Makes this follower report entries that it has received but not yet synced, so that the leader keeps sending.

@@ -2,6 +2,7 @@
 
 use super::RawNode;
 use crate::message::NONE;
+use crate::raft::UNKNOWN_VOTE;
 use crate::storage::Storage;
 
 impl<S: Storage> RawNode<S> {
@@ -15,7 +16,7 @@ impl<S: Storage> RawNode<S> {
         assert!(new.term >= old.term, "the term decreased");
         assert!(new.commit >= old.commit, "the commit index decreased");
         assert!(
-            new.term > old.term || old.vote == NONE || new.vote == old.vote,
+            new.term > old.term || [NONE, UNKNOWN_VOTE, new.vote].contains(&old.vote),
             "the vote changed within a term"
         );
         assert!(

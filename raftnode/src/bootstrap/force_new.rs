@@ -46,6 +46,10 @@ impl Bootstrapped {
         };
         // A log without any entry has no term yet.
         state.term = state.term.max(1);
+        // The operator accepts the loss of any entries that this member has not caught up with.
+        if state.vote == varve_raft::UNKNOWN_VOTE {
+            state.vote = varve_raft::NONE;
+        }
         let appended: Vec<Entry> = (last + 1..)
             .zip(&changes)
             .map(|(index, change)| Entry {

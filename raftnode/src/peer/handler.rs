@@ -251,6 +251,7 @@ impl Peers {
             return Err((StatusCode::GONE, "removed member"));
         }
         let Some(writer) = self.writer(from, kind) else {
+            self.report_unknown(from);
             // We may lag behind the change that added it: then it must be able to send us that.
             if headers.contains_key(PEER_URLS)
                 && let Some(urls) = peer_urls(headers)

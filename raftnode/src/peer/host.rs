@@ -18,6 +18,9 @@ pub trait PeerHost: Send + Sync + 'static {
     /// Called when a peer becomes reachable. Forwarding this to the node speeds up a new cluster's first election.
     fn report_reached(&self, _id: u64) {}
 
+    /// Called when a member of this cluster that was not added to the transport asks for a stream.
+    fn report_unknown(&self, _id: u64) {}
+
     /// Called when a peer's stream has closed and its port refuses connections. Forward this to
     /// [`Node::report_down`](crate::Node::report_down).
     fn report_down(&self, _id: u64) {}

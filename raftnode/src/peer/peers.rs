@@ -352,6 +352,12 @@ impl Peers {
             .is_some_and(|host| host.is_removed(id))
     }
 
+    pub(crate) fn report_unknown(&self, id: u64) {
+        if let Some(host) = self.inner.host.get() {
+            host.report_unknown(id);
+        }
+    }
+
     /// Where the streams of a member begin.
     pub(crate) fn writer(&self, id: u64, kind: StreamKind) -> Option<Arc<StreamWriter>> {
         let members = self.inner.members.read();

@@ -8,7 +8,7 @@ use varve_wal::WalOptions;
 
 use super::config::{ReplicaConfig, voter};
 use super::error::ReplicaError;
-use super::machine;
+use super::{forced, machine};
 use crate::bootstrap::{self, Bootstrapped};
 use crate::error::Error;
 
@@ -16,7 +16,19 @@ pub(super) fn snap_dir(dir: &Path) -> PathBuf {
     dir.join("snap")
 }
 
-pub(super) fn open(fs: &DynFs, config: &ReplicaConfig) -> Result<Bootstrapped, ReplicaError> {
+pub(super) fn open_to_start(
+    fs: &DynFs,
+    config: &ReplicaConfig,
+) -> Result<Bootstrapped, ReplicaError> {
+    let boot = open(fs, config)?;
+    forced::note_start(fs, &config.dir).map_err(|source| ReplicaError::DataDir {
+        dir: config.dir.clone(),
+        source,
+    })?;
+    Ok(boot)
+}
+
+fn open(fs: &DynFs, config: &ReplicaConfig) -> Result<Bootstrapped, ReplicaError> {
     let unusable = |source| ReplicaError::DataDir {
         dir: config.dir.clone(),
         source,
@@ -46,13 +58,14 @@ pub(super) fn open(fs: &DynFs, config: &ReplicaConfig) -> Result<Bootstrapped, R
 
 impl ReplicaConfig {
     /// Recovers from the permanent loss of a quorum, as the server's `--force-new-cluster` does: rewrites the directory of
-    /// this stopped member so that it starts as the only voter. Call it once, on one member, and not at every start.
+    /// this stopped member so that it starts as the only voter. Call it on one member.
     ///
     /// Commands that this member lacks are lost, and all that it has stored take effect. **Stop the other members for
     /// good first**, or they can continue as a second cluster. Their replacements need new IDs.
     ///
     /// # Errors
-    /// The directory is in use, has no log, belongs to another member, or records the removal of this one.
+    /// The directory is in use, has no log, belongs to another member, or records the removal of this one. A repeated call
+    /// also fails if members have joined since the first, unless the member has started once without a call before it.
     pub fn force_new_cluster(&self) -> Result<(), ReplicaError> {
         let (fs, own) = (RealFs::shared(), voter(self.id, &self.validate()?));
         let unusable = |cause| ReplicaError::DataDir {
@@ -67,6 +80,7 @@ impl ReplicaConfig {
                 ));
             }
             if !boot.is_unfinished() {
+                forced::record(&fs, &self.dir, &boot).map_err(|error| unusable(error.into()))?;
                 boot.force_new_cluster(&own)?;
                 return Ok(());
             }

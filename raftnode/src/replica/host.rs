@@ -12,6 +12,7 @@ use crate::state_machine::Observer as _;
 
 pub(super) struct Host<S: ReplicatedState> {
     pub(super) id: u64,
+    pub(super) initial_members: Vec<u64>,
     pub(super) node: Node,
     pub(super) shared: Arc<Shared<S>>,
 }
@@ -36,6 +37,12 @@ impl<S: ReplicatedState> PeerHost for Host<S> {
 
     fn report_reached(&self, id: u64) {
         self.node.report_reached(id);
+    }
+
+    fn report_unknown(&self, id: u64) {
+        if !self.initial_members.contains(&id) {
+            self.node.report_grown();
+        }
     }
 
     fn report_down(&self, id: u64) {

@@ -124,6 +124,16 @@ fn every_thread_reports_its_panic() {
         let (failures, reported) = channel();
         let trap = Trap { thread, failures };
         let node = start(trap.clone());
+        // A new member accepts a leader without a proof only after it has voted in the first election.
+        let _stopped = node.receive(Message {
+            r#type: MessageType::MsgVote.into(),
+            from: 2,
+            to: 1,
+            term: 9,
+            index: 3,
+            log_term: 1,
+            ..Message::default()
+        });
         // The entry is written, applied and included in a snapshot.
         let mut append = Message {
             r#type: MessageType::MsgApp.into(),

@@ -1,4 +1,6 @@
 //! Changes of membership.
+mod wiped;
+
 use varve_proto::raftpb::ConfChangeType::{
     ConfChangeAddLearnerNode, ConfChangeAddNode, ConfChangeRemoveNode,
 };

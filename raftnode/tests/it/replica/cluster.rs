@@ -86,6 +86,10 @@ impl Cluster {
         })
     }
 
+    fn wipe(&self, id: u64) {
+        std::fs::remove_dir_all(self.dir.path().join(id.to_string())).unwrap();
+    }
+
     fn start_three(&self) -> [Replica<Log>; 3] {
         [1, 2, 3].map(|id| self.start(id, SHORT_TIMEOUT))
     }
@@ -415,6 +419,84 @@ fn a_cluster_that_lost_its_quorum_is_recovered_from_one_member() {
     assert_eq!(one.members().unwrap().len(), 1);
     one.add_member(4, &cluster.url(4)).unwrap();
     assert_eq!(log(&cluster.start(4, SHORT_TIMEOUT)), before);
+}
+
+#[test]
+fn a_force_at_every_start_does_not_evict_the_members_that_joined() {
+    let cluster = Cluster::new(1);
+    let force = || {
+        wait_for("the lock", || {
+            let result = cluster.config(1).force_new_cluster();
+            let result = result.map_err(|error| error.to_string());
+            Some(result).filter(|it| !it.as_ref().is_err_and(|error| error.contains("locked")))
+        })
+    };
+    cluster.start(1, TIMEOUT).propose("a").unwrap();
+    for _ in 0..2 {
+        force().unwrap();
+        assert_eq!(log(&cluster.start(1, TIMEOUT)), ["a"]);
+    }
+    force().unwrap();
+    let one = cluster.start(1, TIMEOUT);
+    one.add_learner(2, &cluster.url(2)).unwrap();
+    drop(one);
+    for _ in 0..2 {
+        let error = force().unwrap_err();
+        assert!(error.contains("members have joined since"), "{error}");
+        assert_eq!(learners(&cluster.start(1, TIMEOUT)), [2]);
+    }
+    drop(cluster.start(1, TIMEOUT));
+    force().unwrap();
+    assert_eq!(learners(&cluster.start(1, TIMEOUT)), [0; 0]);
+}
+
+#[test]
+fn a_wiped_member_does_not_elect_one_that_lacks_a_command() {
+    let cluster = Cluster::new(3);
+    let [one, two, three] = cluster.start_three();
+    retry(|| three.propose("old"));
+    drop(three);
+    retry(|| one.propose("acknowledged"));
+    let before = log(&one);
+    drop((one, two));
+    cluster.wipe(2);
+
+    let three = cluster.start(3, SHORT_TIMEOUT);
+    for _ in 0..2 {
+        let _two = cluster.start(2, SHORT_TIMEOUT);
+        assert!(three.read(|log| log.0.clone()).is_err());
+    }
+    let (one, two) = (cluster.start(1, TIMEOUT), cluster.start(2, SHORT_TIMEOUT));
+    assert_eq!(log(&two), before);
+    retry(|| two.propose("b"));
+    let before = log(&two);
+    // It has its vote again, also after a restart.
+    drop((one, two));
+    assert_eq!(log(&cluster.start(2, SHORT_TIMEOUT)), before);
+}
+
+/// The founder's log begins with a membership in which it is the only voter.
+#[test]
+fn either_of_two_voters_catches_up_from_the_other() {
+    let cluster = Cluster::new(1);
+    let one = cluster.start(1, TIMEOUT);
+    one.propose("a").unwrap();
+    one.add_member(2, &cluster.url(2)).unwrap();
+    wait_for("the leader to step down", || {
+        (!one.status().is_leader).then_some(())
+    });
+    assert_eq!(log(&cluster.start(2, SHORT_TIMEOUT)), ["a"]);
+    drop(one);
+    cluster.wipe(1);
+
+    let two = cluster.start(2, SHORT_TIMEOUT);
+    // It dials the founder only once it has replayed its log.
+    wait_for("the replay", || {
+        (two.read_stale(|log| log.0.len()).unwrap() == 1).then_some(())
+    });
+    let one = cluster.start(1, SHORT_TIMEOUT);
+    assert_eq!(log(&one), ["a"]);
+    assert_eq!(log(&two), ["a"]);
 }
 
 #[test]
