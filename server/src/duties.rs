@@ -48,6 +48,7 @@ pub(crate) mod times;
 pub(crate) mod unlisted_voters;
 pub(crate) mod v2_expiry;
 pub(crate) mod versions;
+mod voter_counts;
 mod write_gate;
 
 use std::sync::Arc;
@@ -68,6 +69,7 @@ pub(crate) fn at_start(core: &Arc<Core>) -> Vec<BoxFuture<'static, ()>> {
         limits_file::run(core()).boxed(),
         write_gate::run(core()).boxed(),
         fencing::run(core()).boxed(),
+        voter_counts::run(core()).boxed(),
     ]
 }
 

@@ -12,6 +12,10 @@ pub enum RecoveryBug {
     RebuildIgnoresExtent,
     /// Rule 2: the restart for a repair repeats `--force-new-cluster`.
     ForceRepeated,
+    /// Rule 2: a forgotten `--force-new-cluster` removes the members that have joined since.
+    ForceNotRecorded,
+    /// Rule 1: a member that started with an empty log votes before it has caught up.
+    EmptyMemberVotes,
     /// Rule 2: a restored member starts beside the cluster that it replaces.
     RestoreBesideCluster,
     /// Rule 3: a finding of corruption is not verified again.

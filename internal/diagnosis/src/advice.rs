@@ -158,6 +158,11 @@ advice! {
             most recent database, which is in the newest set in member/corrupt. To force a cluster without its last writes, \
             delete member/repair";
     }
+    "Force a new cluster" {
+        FORCED_AGAIN: "no data has been changed. Remove force-new-cluster from the member's flags, variables or configuration \
+            file, and start it again. Only if those members are permanently lost, delete that file instead, which discards the \
+            writes that only they have";
+    }
     "Members have different data" {
         ONE_OF_TWO => MoveAside: say!(if_unmounted), "Otherwise, if the other of the two voters is intact, it has all the data: ",
             say!(start_empty);

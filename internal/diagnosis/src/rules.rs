@@ -246,7 +246,6 @@ pub fn diagnose_probed(
     if let Some(alarms) = alarms {
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
-    found.extend(members::forced(members));
     found.extend(members.iter().filter_map(outvoted::diagnose));
     found.extend(members::diagnose(probed, &cluster));
     found.extend(identity::programs(members));

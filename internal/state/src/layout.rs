@@ -36,6 +36,7 @@ pub const SNAP: &str = "snap";
 pub const REPAIR_JOURNAL: &str = "repair";
 /// Files that a repair moved aside.
 pub const QUARANTINE: &str = "corrupt";
+const FORCED: &str = "forced";
 const IDENTITY: &str = "identity";
 const JOIN: &str = "join";
 const JOINED_VERSION: &str = "joined-version";
@@ -45,11 +46,12 @@ pub const PROMOTION_RECEIPT: &str = "promotion";
 const PROVENANCE: &str = "recovered";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
-pub const MEMBER_ENTRIES: [&str; 14] = [
+pub const MEMBER_ENTRIES: [&str; 15] = [
     WAL,
     SNAP,
     REPAIR_JOURNAL,
     QUARANTINE,
+    FORCED,
     IDENTITY,
     JOIN,
     JOINED_VERSION,
@@ -153,6 +155,11 @@ impl DataDir {
     /// See [`QUARANTINE`].
     pub fn quarantine(&self) -> PathBuf {
         self.member().join(QUARANTINE)
+    }
+
+    /// Records that every start since an earlier one had `--force-new-cluster`.
+    pub fn forced(&self) -> PathBuf {
+        self.member().join(FORCED)
     }
 
     /// The cluster ID and the member ID of a member with a separate WAL.

@@ -72,6 +72,12 @@ impl SideFile {
             without: "the member joins as a new one, even if it was removed",
         },
     };
+    pub const FORCED: Self = Self {
+        path: DataDir::forced,
+        policy: Policy::OnlyRecord {
+            without: "--force-new-cluster removes all other members again",
+        },
+    };
     pub const JOURNAL: Self = Self {
         path: DataDir::repair_journal,
         policy: Policy::Finding {

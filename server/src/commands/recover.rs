@@ -69,7 +69,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
     };
     let config = run.config;
     if config.force_new_cluster {
-        return Err("the member's settings have force-new-cluster, with which every start would drop the other members; remove it".into());
+        return Err("the member's settings have force-new-cluster, with which the recovered member would drop the others; remove it".into());
     }
     let (fs, dir) = (
         owner::preserving_fs(),

@@ -86,6 +86,7 @@ impl Parts {
         tune: impl FnOnce(&mut BackendOptions, &mut StoreOptions),
     ) -> Result<Self, StartError> {
         let (fs, dir, client) = (&repair.fs, &repair.dir, &network.client);
+        repair.record_force()?;
         let mut config = repair.config.clone();
         config.force_new_cluster = repair.forces_new_cluster()?;
         let resumes_join = repair.journal()?.has_joined && config.initial_cluster_is_new;
@@ -165,6 +166,8 @@ impl Parts {
         } = self;
         let (id, fs) = (stored.boot.node_id, database.fs.clone());
         let (store, unlisted_voters) = (stored.store.clone(), stored.unlisted_voters.clone());
+        let voters = stored.remotes.iter().filter(|it| !it.is_learner);
+        let other_voters: Vec<_> = voters.map(|it| it.id).collect();
         let tokens = TokenProvider::load(&config.auth)?;
         let links = MemberLinks::new(surroundings.links, id);
         let replica = replica::assemble(
@@ -198,6 +201,9 @@ impl Parts {
             store: &store,
             v2: &replica.v2,
         })?;
+        for id in &other_voters {
+            node.report_voters(*id, other_voters.len() + 1);
+        }
         node.set_leader_priority(config.leader_priority);
         node.set_serve_as_learner(config.serve_as_learner);
         node.set_fenced(replica.fence.is_set());

@@ -165,6 +165,7 @@ pub(crate) fn recovery(
 ) -> Result<Option<String>, StartError> {
     let mut repair = Repair::new(config, &Storage::default());
     repair.files = repair.dry_run()?;
+    repair.refuse_repeated_force()?;
     // The dry run has already been repeated.
     let failures = if failure.is_some() { 2 } else { 0 };
     let Some(mut case) = repair.examine(failure, failures)? else {

@@ -12,6 +12,7 @@ mod case;
 mod execute;
 mod explain;
 mod findings;
+mod forced;
 mod listen;
 mod network;
 mod sources;

@@ -211,6 +211,10 @@ pub(super) fn open_with(
         if crate::seeded::RecoveryBug::TransferPublishedLate.is_enabled() {
             stepper.publish_transfers_late();
         }
+        #[cfg(feature = "seeded-bugs")]
+        if crate::seeded::RecoveryBug::EmptyMemberVotes.is_enabled() {
+            stepper.trust_empty_log();
+        }
         Ok(stepper.node().clone())
     })?;
     let core = &parts.core;

@@ -64,6 +64,7 @@ mod resources;
 mod restore;
 mod services;
 mod side_files;
+mod slips;
 mod stale_config;
 mod stop;
 mod strangers;

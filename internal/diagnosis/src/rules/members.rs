@@ -251,25 +251,6 @@ fn if_lost(finding: Finding, members: &[Probed<'_>]) -> Finding {
     }
 }
 
-/// A member cannot see that the setting was removed after its start.
-pub(super) fn forced(members: &[Examined<'_>]) -> Vec<Finding> {
-    let is_forced = |it: &&Examined<'_>| it.gauge("varve_server_force_new_cluster") > Some(0.0);
-    let finding = |member: &Examined<'_>| {
-        let what = format!(
-            "Member {} was started with force-new-cluster",
-            member.name()
-        );
-        let why = "With that setting, its next start drops all other members, and the writes that only they have.";
-        let finding = if members.len() > 1 {
-            Finding::bad(what, why)
-        } else {
-            Finding::note(what, why)
-        };
-        finding.step("Remove it from the member's flags, variables or configuration file. This finding stays until the member restarts.")
-    };
-    members.iter().filter(is_forced).map(finding).collect()
-}
-
 fn leader(members: &[Probed<'_>]) -> Option<Finding> {
     let (_, silent, spare) = count_voters(members);
     // Otherwise, the finding about the quorum has those steps.

@@ -146,10 +146,6 @@ fn each_trouble_is_found() {
         &["Member m1: WAL fsync p99 is between 0 and 500 ms (recommended: under 10 ms)"],
     );
     check(
-        |a| scrape(a, "varve_server_force_new_cluster 1"),
-        &["Member m1 was started with force-new-cluster"],
-    );
-    check(
         |a| {
             scrape(
                 a,

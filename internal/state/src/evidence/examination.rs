@@ -59,6 +59,12 @@ impl Examination {
         self.scan.members_after(members, index..self.commit)
     }
 
+    /// Like [`members`](Self::members), if the rest of the WAL is committed too.
+    pub fn latest_members(&self) -> Cluster {
+        let (index, members) = self.target.clone();
+        self.scan.members_after(members, index..u64::MAX)
+    }
+
     /// Whether replaying the WAL is proven to reproduce the database.
     pub fn is_wal_proven(&self) -> bool {
         self.pairing == Pairing::Proven

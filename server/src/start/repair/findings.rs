@@ -134,6 +134,7 @@ impl Repair<'_> {
         if self.fs.exists(&self.dir.inodes()).unwrap_or(false) {
             drop(self.fs.remove_file(&self.dir.inodes()));
         }
+        self.forget_force()?;
         self.record_identity()?;
         let mut journal = self.journal()?;
         if let Some(source) = journal.completed {
@@ -142,7 +143,7 @@ impl Repair<'_> {
         if std::mem::take(&mut journal.was_forced) {
             if self.config.force_new_cluster {
                 tracing::warn!(
-                    "ignored --force-new-cluster, which the run before this recovery had already applied; the next start applies it again unless you remove it"
+                    "ignored --force-new-cluster, which the run before this recovery had already applied"
                 );
             }
             self.save(&journal)?;

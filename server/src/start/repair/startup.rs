@@ -51,7 +51,9 @@ impl Startup {
                         .create_dir_all(root, 0o700)
                         .map_err(unusable(root))?;
                 }
-                match repair.examine(self.cause.take(), self.failures)? {
+                let case = repair.examine(self.cause.take(), self.failures)?;
+                repair.refuse_repeated_force()?;
+                match case {
                     Some(case) => case,
                     None => return Ok(Some(Recovered::default())),
                 }

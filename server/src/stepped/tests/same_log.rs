@@ -70,7 +70,18 @@ fn start(fs: &SimFs, engine: EngineKind, compats: &[CompatVersion], rng: &mut Rn
     )
     .unwrap();
     settle(&mut member);
+    vote(&mut member);
     member
+}
+
+/// A new member accepts a leader without a proof only if it has elected it.
+fn vote(member: &mut Member) {
+    let request = Message {
+        index: 2,
+        log_term: 1,
+        ..Message::default()
+    };
+    receive(member, MessageType::MsgVote, request);
 }
 
 fn receive(member: &mut Member, kind: MessageType, message: Message) {

@@ -264,21 +264,3 @@ fn corruption_comes_before_space() {
     assert!(refusal.contains("resolve that first"), "{refusal}");
     assert_eq!(group.ctl(&[0], &["alarm", "list"]).lines().count(), 2);
 }
-
-#[test]
-fn a_forced_setting_is_reported_until_it_is_removed() {
-    let mut group = cluster(1, &[]);
-    for is_forced in [true, false] {
-        group.seats[0].stop();
-        group.flags = vec![format!("--force-new-cluster={is_forced}")];
-        group.restart(0);
-        let doctor = [
-            "doctor",
-            crate::harness::DIAL_TIMEOUT,
-            crate::harness::COMMAND_TIMEOUT,
-        ];
-        let report = String::from_utf8(group.try_ctl(&[0], &doctor).stdout).unwrap();
-        assert!(report.contains("is the leader"), "{report}");
-        assert_eq!(report.contains("force-new-cluster"), is_forced, "{report}");
-    }
-}

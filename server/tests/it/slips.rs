@@ -1,0 +1,211 @@
+//! One slip of the operator loses no acknowledged write.
+use std::process::Command;
+
+use crate::cluster::group::{Group, etcd, wait_for};
+use crate::harness::{PEER_PORT, Program, binary, require_varve};
+
+const ALL: [usize; 3] = [0, 1, 2];
+const ABSTAINS: &str = "does not vote until it has caught up";
+const REFUSAL: &str = "force-new-cluster has been set since an earlier start";
+
+fn group(programs: Vec<Program>) -> Group {
+    require_varve();
+    Group::new(programs).unwrap()
+}
+
+fn value(group: &Group, seat: usize) -> String {
+    let value = group.ctl_at_last(&[seat], &["get", "k", "--print-value-only"]);
+    value.trim_end().to_owned()
+}
+
+fn wipe(group: &mut Group, seat: usize) {
+    group.seats[seat].kill();
+    std::fs::remove_dir_all(&group.seats[seat].data_dir).unwrap();
+}
+
+fn logged(group: &Group, seat: usize, text: &str) -> usize {
+    group.seats[seat].output().matches(text).count()
+}
+
+/// Waits until the member logs `text` once more.
+fn wait_logged_again(group: &Group, seat: usize, text: &str) {
+    let before = logged(group, seat, text);
+    wait_for(text, || (logged(group, seat, text) > before).then_some(()));
+}
+
+fn wait_member_list(group: &Group, seat: usize) {
+    let peer = (group.seats[seat].address, PEER_PORT);
+    wait_for("the member list", || {
+        let response = varve_testkit::HttpRequest::get("/members").send(peer);
+        response.ok()?.text().contains("clientURLs").then_some(())
+    });
+}
+
+fn add_voter(group: &mut Group, program: Program) -> usize {
+    let seat = group.add_seat(program);
+    let (name, url) = (group.seats[seat].name.clone(), group.seats[seat].peer_url());
+    group.ctl_at_last(&[0], &["member", "add", &name, "--peer-urls", &url]);
+    seat
+}
+
+/// Members 0 and 1 acknowledge a write. Member 1 is wiped, and at first meets only member 2.
+fn write_survives_a_wipe(peer: &Program, state: &str) {
+    let mut group = group(vec![peer.clone(), binary(), peer.clone()]);
+    group.start_all();
+    group.ctl(&[0], &["put", "k", "old"]);
+    group.wait_version("3.");
+    group.equal_hashes();
+    group.seats[2].stop();
+    group.ctl_at_last(&[0], &["put", "k", "acknowledged"]);
+    wipe(&mut group, 1);
+    group.seats[0].stop();
+
+    if state == "new" {
+        // No peer tells it that it has run.
+        group.start(1, &ALL, state);
+        wait_second_bootstrap(&group, 1);
+        group.start(2, &ALL, state);
+    } else {
+        group.start(2, &ALL, state);
+        wait_member_list(&group, 2);
+        group.start(1, &ALL, state);
+    }
+    wait_logged_again(&group, 1, ABSTAINS);
+    group.seats[1].kill();
+    group.start(1, &ALL, "existing");
+    wait_logged_again(&group, 1, ABSTAINS);
+
+    group.start(0, &ALL, state);
+    for seat in ALL {
+        assert_eq!(value(&group, seat), "acknowledged");
+    }
+    // It has its vote again.
+    group.seats[0].stop();
+    group.seats[1].stop();
+    group.restart(1);
+    assert_eq!(value(&group, 1), "acknowledged");
+}
+
+fn wait_second_bootstrap(group: &Group, seat: usize) {
+    let has_begun = || (logged(group, seat, "bootstrapped a new cluster") == 2).then_some(());
+    wait_for("the second bootstrap", has_begun);
+}
+
+#[test]
+fn a_wiped_member_that_joins_elects_no_stale_leader() {
+    write_survives_a_wipe(&binary(), "existing");
+}
+
+#[test]
+fn a_wiped_member_that_bootstraps_elects_no_stale_leader() {
+    write_survives_a_wipe(&binary(), "new");
+}
+
+#[test]
+#[ignore = "needs etcd 3.5.1 (VARVE_ETCD_DIR)"]
+fn a_wiped_member_elects_no_stale_etcd() {
+    write_survives_a_wipe(&etcd().unwrap(), "new");
+}
+
+/// The second voter starts only after the first has lost its quorum, and is killed before it has received anything.
+fn second_voter_restores_the_quorum(founder: Program) {
+    let mut group = group(vec![founder]);
+    group.start_all();
+    group.ctl(&[0], &["put", "k", "acknowledged"]);
+    group.wait_version("3.");
+    add_voter(&mut group, binary());
+    wait_for("the loss of the quorum", || (!group.leads(0)).then_some(()));
+    group.start(1, &[0, 1], "existing");
+    wait_for("a WAL", || {
+        (logged(&group, 1, "joining a running cluster") > 0).then_some(())
+    });
+    group.seats[1].kill();
+    group.start(1, &[0, 1], "existing");
+    assert_eq!(value(&group, 1), "acknowledged");
+
+    // It is also the quorum after it has lost everything.
+    wipe(&mut group, 1);
+    wait_for("an election", || (!group.leads(0)).then_some(()));
+    group.start(1, &[0, 1], "existing");
+    assert_eq!(value(&group, 1), "acknowledged");
+}
+
+#[test]
+fn an_empty_second_voter_restores_the_quorum() {
+    second_voter_restores_the_quorum(binary());
+}
+
+#[test]
+#[ignore = "needs etcd 3.5.1 (VARVE_ETCD_DIR)"]
+fn an_empty_second_voter_restores_the_quorum_of_etcd() {
+    second_voter_restores_the_quorum(etcd().unwrap());
+}
+
+fn assert_refuses(group: &mut Group) {
+    let before = logged(group, 0, REFUSAL);
+    group.start(0, &[0], "new");
+    assert!(!group.seats[0].wait_end().success());
+    assert!(logged(group, 0, REFUSAL) > before);
+}
+
+fn members(group: &Group) -> usize {
+    group.ctl_at_last(&[0], &["member", "list"]).lines().count()
+}
+
+#[test]
+fn a_forgotten_force_is_refused_once_members_have_joined() {
+    let mut group = group(vec![binary(); 2]);
+    group.start_all();
+    group.seats[0].stop();
+    group.seats.pop().unwrap().kill();
+    // While it is alone, a repeat is harmless.
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.restart(0);
+    group.seats[0].kill();
+    group.restart(0);
+    std::fs::remove_dir_all(group.dir.path().join("m1")).unwrap();
+    let added = add_voter(&mut group, binary());
+    group.start(added, &[0, added], "existing");
+    group.ctl_at_last(&[added], &["put", "k", "acknowledged"]);
+
+    group.seats[0].kill();
+    assert_refuses(&mut group);
+    assert_refuses(&mut group);
+    let report = Command::new(binary().path)
+        .args(["preflight", "--offline", "--force-new-cluster", "--name=m0"])
+        .arg("--data-dir")
+        .arg(&group.seats[0].data_dir)
+        .output()
+        .unwrap();
+    let text = String::from_utf8(report.stdout).unwrap();
+    assert!(!report.status.success() && text.contains(REFUSAL), "{text}");
+
+    let flags = std::mem::take(&mut group.seats[0].flags);
+    group.restart(0);
+    assert_eq!(
+        (value(&group, 0).as_str(), members(&group)),
+        ("acknowledged", 2)
+    );
+
+    // After a start without it, the flag is a new decision.
+    group.seats[added].kill();
+    group.seats[0].stop();
+    group.seats[0].flags = flags;
+    group.restart(0);
+    assert_eq!(members(&group), 1);
+}
+
+#[test]
+fn a_force_at_the_first_start_does_not_act_at_the_second() {
+    let mut group = group(vec![binary(); 2]);
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.start_all();
+    group.seats[0].stop();
+    assert_refuses(&mut group);
+
+    // The deliberate way out.
+    group.seats[1].kill();
+    std::fs::remove_file(group.seats[0].data_dir.join("member/forced")).unwrap();
+    group.restart(0);
+    assert_eq!(members(&group), 1);
+}
