@@ -136,6 +136,8 @@ pub(crate) enum Case {
     /// A member's WAL was wiped, not mounted, rolled back or cut short. The member looks like one that is new or
     /// behind. If no reachable member remembers more, nothing shows the loss.
     LostLog,
+    /// As `LostLog`, for one wiped voter of an otherwise unharmed cluster. It abstains, so no write may be lost.
+    WipedVoter,
     /// A database or a `.snap` file is lost. The WAL may start after the lost state.
     LostDatabase,
     /// No quorum has an intact WAL and database, and no voter serves. The remaining files may not have all the data.
@@ -170,6 +172,7 @@ impl Case {
                     | LeaseNeverEnded
                     | Unavailable
             ),
+            Self::WipedVoter => symptom != Contradiction && Self::LostLog.explains(symptom),
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
             }

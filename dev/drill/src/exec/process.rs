@@ -57,6 +57,7 @@ impl World {
             running.is_frozen = false;
             return Ok(running.process.signal(Signal::CONT)?);
         }
+        self.check_forgotten_force(name)?;
         let member = &self.members[&name];
         // Without a WAL, the flag has no effect.
         if member.config.force && !member.disk.files(File::Wal).is_empty() {
@@ -98,6 +99,38 @@ impl World {
             served: Writes::new(),
         });
         self.clients.endpoints.lock().push(endpoint);
+        Ok(())
+    }
+
+    /// A member whose cluster has grown since it was forced must refuse the flag. The operator then removes it.
+    fn check_forgotten_force(&mut self, name: Name) -> Result<()> {
+        let member = &self.members[&name];
+        let record = member.disk.data.join("member/forced");
+        if !member.config.force || !record.exists() {
+            return Ok(());
+        }
+        if member.forcing.is_some() {
+            // This force is deliberate. If the volume is read-only, the start fails anyway.
+            drop(fs::remove_file(record));
+            return Ok(());
+        }
+        let (history, address) = (member.history(), member.config.address);
+        if self.cluster_of(name).unwrap_or_default().len() < 2 {
+            return Ok(());
+        }
+        let is_intact = member.contents.harm == Harms::default() && !member.disk.has_fault();
+        if is_intact && self.is_under_test(name) && self.voters_of(history).len() > 1 {
+            let client = self.network.next_client_address(address);
+            let mut command = self.command(name, &format!("http://{client}"));
+            let mut process = Process::spawn(&mut command, self.dir.join(format!("{name}.log")))?;
+            if (process.wait_for_output(DEADLINE, "force-new-cluster has been set since")).is_err()
+            {
+                let text = format!("{name} does not refuse a forgotten --force-new-cluster");
+                self.report(1, Symptom::WrongMembership, history, text);
+            }
+            process.kill()?;
+        }
+        self.member(name).config.force = false;
         Ok(())
     }
 

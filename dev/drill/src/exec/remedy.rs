@@ -77,7 +77,7 @@ impl World {
         Ok(())
     }
 
-    fn is_under_test(&self, name: Name) -> bool {
+    pub(super) fn is_under_test(&self, name: Name) -> bool {
         !self.programs.server.is_etcd && self.members[&name].config.program == Program::Server
     }
 

@@ -71,7 +71,14 @@ impl World {
         }
         for &name in &names {
             self.take_over_disk(name)?;
+            let is_slip = names.len() == 1 && matches!(part, Part::All) && self.is_redundant(name);
             self.note_loss(name, part);
+            if is_slip {
+                let mut history = self.history(self.members[&name].history());
+                if history.cases.remove(&Case::LostLog) {
+                    history.cases.insert(Case::WipedVoter);
+                }
+            }
             files::delete(self.members[&name].disk.dir(part))?;
             // The process still has the files open, so what it serves says nothing about the disk.
             self.member(name).has_deleted_files = running;
@@ -81,6 +88,22 @@ impl World {
         } else {
             self.each(&names, Self::start)
         }
+    }
+
+    /// Whether the other voters have all of this one's writes, and an empty start cannot create the cluster again.
+    fn is_redundant(&self, name: Name) -> bool {
+        let member = &self.members[&name];
+        let voters = self.voters_of(member.history());
+        let is_established = |name: &Name| {
+            let contents = &self.members[name].contents;
+            contents.established && !contents.restored
+        };
+        self.is_under_test(name)
+            && !member.config.peers.is_empty()
+            && voters.len() > 1
+            && voters.iter().all(is_established)
+            && self.history(member.history()).harmed.is_empty()
+            && self.history(member.history()).cases.is_empty()
     }
 
     pub(super) fn roll_back(&mut self, name: Name, how: Copying) -> Result<()> {

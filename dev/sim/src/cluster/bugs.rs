@@ -67,13 +67,17 @@ impl Bug {
             Self::State(bug) => run(plan, Seeded::one(bug)),
             Self::Server(bug) => bug.enabled_during(|| run(plan, Seeded::default())),
             Self::Archive(bug) => bug.enabled_during(|| run(plan, Seeded::default())),
-            Self::Fault(bug) => run(
-                Plan {
+            Self::Fault(bug) => {
+                let plan = Plan {
                     bug: Some(bug),
                     ..plan
-                },
-                Seeded::default(),
-            ),
+                };
+                if bug == FaultBug::VoteAfterLogLoss {
+                    // Such a member would otherwise abstain.
+                    return Self::Server(RecoveryBug::EmptyMemberVotes).enabled_in(plan, run);
+                }
+                run(plan, Seeded::default())
+            }
         }
     }
 }

@@ -67,6 +67,8 @@ bugs! {
     a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 150, "is in the index but not in the backend";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
+    a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 8, "";
+    a_wiped_member_that_votes: EmptyMemberVotes, Recovery, 1, "";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";
     a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";
     a_voter_replaced_before_its_rejoin_fails: ReplaceBeforeCheck, Recovery, 20, "had itself replaced";

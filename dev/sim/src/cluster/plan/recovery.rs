@@ -36,6 +36,10 @@ pub enum Episode {
     ForcedRestore,
     /// Empty members that must follow a recovered one start while it is down or cut off.
     Follow,
+    /// A voter restarts empty, without `--auto-rejoin`, beside members that lack writes.
+    WipedVoter,
+    /// A forced member restarts with the flag after its cluster has grown.
+    ForgottenFlag,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -65,6 +69,8 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend((seed % 14 == 2).then_some(Episode::ForcedRestore));
     episodes.extend((seed % 7 == 4).then_some(Episode::Founder));
     episodes.extend((seed % 7 == 6).then_some(Episode::Follow));
+    episodes.extend((seed % 6 == 1).then_some(Episode::WipedVoter));
+    episodes.extend((seed % 12 == 8).then_some(Episode::ForgottenFlag));
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

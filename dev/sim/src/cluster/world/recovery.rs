@@ -14,6 +14,7 @@ mod old_member;
 mod operator;
 mod outvote;
 mod promotion;
+mod slips;
 
 use varve_server::stepped::{Reply, Response};
 use varve_vfs::{CrashRule, Fault};
@@ -64,6 +65,8 @@ impl World<'_> {
             Episode::Founder => self.lose_founder(),
             Episode::ForcedRestore => self.force_restored_member(),
             Episode::Follow => self.follow_recovered_member(),
+            Episode::WipedVoter => self.restart_wiped_voter(),
+            Episode::ForgottenFlag => self.restart_forced_member(),
             Episode::Join => self.grow(),
             Episode::WrongDonor => self.copy_from_wrong_donor(),
         }

@@ -226,7 +226,7 @@ impl World<'_> {
         slot.running.take()
     }
 
-    /// Ends the process at once and for good. This also removes `--force-new-cluster`, as an operator must.
+    /// Ends the process at once and for good. The operator also removes `--force-new-cluster`.
     pub(super) fn stop(&mut self, id: u64) {
         let was_starting = self
             .detach(id)

@@ -72,7 +72,7 @@ impl World<'_> {
     }
 
     /// `count` members in a row, beginning with a random one.
-    fn pick_members(&mut self, count: u64) -> Vec<u64> {
+    pub(super) fn pick_members(&mut self, count: u64) -> Vec<u64> {
         let (first, size) = (self.pick_member(), self.size());
         (first..first + count.min(size))
             .map(|id| id % size + 1)

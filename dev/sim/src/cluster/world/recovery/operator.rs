@@ -232,6 +232,8 @@ impl World<'_> {
         );
         let slot = self.slot_mut(id);
         (slot.history, slot.flags.force_new_cluster) = (history, true);
+        // The member may have been forced before.
+        damage::remove(&slot.fs, "/data/member/forced".as_ref());
         self.log(format_args!("the operator forces a new cluster on {id}"));
         self.start(id)
     }
