@@ -28,11 +28,13 @@ pub(super) async fn run(core: Arc<Core>) {
     }
 }
 
-async fn ask(core: &Core, url: &String) {
+async fn ask(core: &Core, url: &str) {
     let timeout = core.config().election_timeout;
     if let Some(cluster) = fetch_cluster(core.peer_client(), url, timeout, false).await
         && cluster.cluster_id == core.cluster().read().cluster_id
-        && let Some(peer) = cluster.voters().find(|it| it.peer_urls.contains(url))
+        && let Some(peer) = cluster
+            .voters()
+            .find(|it| it.peer_urls.iter().any(|own| own == url))
     {
         core.node().report_voters(peer.id, cluster.voters().count());
     }

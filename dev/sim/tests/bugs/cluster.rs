@@ -61,14 +61,14 @@ bugs! {
     an_unvalidated_proposal: UnvalidatedProposal, Faults, 0, "not canonical";
     a_checkpoint_that_ends_a_renewed_lease: RenewalKeepsCheckpoint, Faults, 0, "ended early";
     a_local_learner_limit: LocalLearnerLimit, Faults, 6, "a different configuration";
-    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 39, "leases:";
+    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 170, "leases:";
     a_transfer_that_is_published_late: TransferPublishedLate, Faults, 35, "leases:";
     progress_that_passes_an_event: ProgressPassesEvent, Faults, 66, "progress was reported";
-    a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 150, "is in the index but not in the backend";
+    a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 220, "is in the index but not in the backend";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
-    a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 8, "";
-    a_wiped_member_that_votes: EmptyMemberVotes, Recovery, 1, "";
+    a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 20, "state machine safety:";
+    a_wiped_member_that_votes: EmptyMemberVotes, Recovery, 1, "state machine safety:";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";
     a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";
     a_voter_replaced_before_its_rejoin_fails: ReplaceBeforeCheck, Recovery, 20, "had itself replaced";
@@ -80,7 +80,7 @@ bugs! {
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 13, "has revision 1";
     an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 17, "keeps running beside";
     a_founder_that_does_not_listen: SoleVoterStartsAtOnce, Recovery, 4, "starts a second cluster";
-    a_founder_that_ignores_the_leader: OtherLeaderIgnored, Recovery, 4, "in a second cluster";
+    a_founder_that_ignores_the_leader: OtherLeaderIgnored, Recovery, 11, "state machine safety:";
     a_discarded_removal: RemovalDiscarded, Recovery, 2, "in a second cluster";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
     an_outvoted_member_that_serves: OutvotedMemberServes, Recovery, 1, "knows that it is outvoted";

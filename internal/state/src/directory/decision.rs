@@ -44,7 +44,7 @@
 //! - A WAL from before a restore is not replayed onto the restored database, unless nothing tells it apart from the new
 //!   WAL.
 //! - With `--force-new-cluster`, no peer is asked. The journal records that the flag was used, and the restart after a
-//!   failure ignores it.
+//!   failure ignores it. Any other start with the flag is refused before this decision, if members have joined since.
 //! - An empty member replaces a listed one only if a peer runs with its token, or has an ID derived from it.
 //! - After `varve recover --follow`, an empty member joins the recovered cluster or none, whatever its flags are.
 //! - A member that a rejoin has replaced rejoins again when its old volume returns. One that an operator removed stays
@@ -78,8 +78,8 @@
 //!
 //! With `--auto-rejoin`, an empty member founds a cluster only if a quorum confirms that it has never run, or if every
 //! peer responds and none knows of an earlier run. A member with `--initial-cluster-state=existing` that the others
-//! list as unstarted waits only 30 s for a silent peer, because it may be needed for the quorum. If that list is stale,
-//! it votes under its old ID and can lose writes, as in etcd.
+//! list as unstarted waits only 30 s for a silent peer, because it may be needed for the quorum. That list can be stale, so
+//! like every member that starts empty, it then [abstains](varve_raftnode::Published::abstains).
 mod evidence;
 mod explain;
 

@@ -331,6 +331,7 @@ fn a_snapshot_keeps_a_malformed_entry_from_being_replayed() {
     let mut member =
         Member::open(&fs.shared(), &follower(), Arc::new(Discard), |m, _, _| m).unwrap();
     settle(&mut member);
+    vote(&mut member);
     let entry = |index, data: Vec<u8>| Entry {
         term: TERM,
         index,

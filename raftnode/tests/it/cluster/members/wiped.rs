@@ -28,13 +28,19 @@ fn with_stale_minority(size: u64, settings: Settings) -> (World, Vec<u64>, Bytes
     let mut quorum = world.ids();
     quorum.sort_by_key(|id| *id != leader);
     let behind = quorum.split_off(quorum.len() / 2 + 1);
-    behind.iter().for_each(|id| world.kill(*id));
+    for id in &behind {
+        world.kill(*id);
+    }
     for _ in 0..30 {
         world.put(leader);
     }
     let entry = world.put(leader);
-    quorum.iter().for_each(|id| world.kill(*id));
-    behind.iter().for_each(|id| world.start(*id).unwrap());
+    for id in &quorum {
+        world.kill(*id);
+    }
+    for id in &behind {
+        world.start(*id).unwrap();
+    }
     (world, quorum, entry)
 }
 
@@ -48,7 +54,9 @@ fn it_elects_no_member_that_lacks_an_entry() {
             world.cut_power(quorum[0], rule, 0);
             world.start(quorum[0]).unwrap();
         }
-        quorum[1..].iter().for_each(|id| world.start(*id).unwrap());
+        for id in &quorum[1..] {
+            world.start(*id).unwrap();
+        }
         world.until("it has the entry", |w| w.has(quorum[0], &entry));
         assert!(!world.node(quorum[0]).published().abstains());
     }
@@ -177,7 +185,9 @@ fn a_forced_member_does_not_abstain() {
     world.node(id).receive(rejection).unwrap();
     world.round();
     assert_eq!(world.node(id).status().term, 9);
-    world.ids().into_iter().for_each(|id| world.kill(id));
+    for id in world.ids() {
+        world.kill(id);
+    }
     let mut boot = open_disk(&world.slots[&id].fs);
     boot.force_new_cluster(&description(id)).unwrap();
     world.run(id, boot).unwrap();

@@ -1,5 +1,6 @@
 //! One slip of the operator, under default settings, loses no acknowledged write.
 use crate::check::Checked;
+use crate::cluster::slot::initial_cluster;
 use crate::cluster::world::World;
 
 impl World<'_> {
@@ -19,9 +20,11 @@ impl World<'_> {
         for &id in current {
             self.stop(id);
         }
-        // It bootstraps if no peer responds. That would not reproduce a restored database.
-        let bootstraps = self.slot(victim).history == 0 && self.rng.chance(500);
         let flags = self.slot(victim).flags.clone();
+        // It bootstraps if no peer responds. That reproduces only the first cluster, and only with its member list.
+        let bootstraps = self.slot(victim).history == 0
+            && flags.initial_cluster == initial_cluster(self.founders())
+            && self.rng.chance(500);
         let slipped = &mut self.slot_mut(victim).flags;
         (slipped.auto_rejoin, slipped.initial_cluster_is_new) = (false, bootstraps);
         if bootstraps {
