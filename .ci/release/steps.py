@@ -67,7 +67,7 @@ STEPS = [
     on_packages("bench_server", PREVIOUS, BENCHMARKS),
     on_source("bench_library", STORAGE, PREVIOUS, BENCHMARKS),
     on_source("test", PROGRAMS, SUITES, pages("*"), Paths(("*/README.md",))),
-    on_source("test_slow", PROGRAMS, SUITES, pages("forensics")),
+    on_source("test_slow", PROGRAMS, SUITES, PREVIOUS, pages("forensics")),
     on_source("test_lsm", PROGRAMS, SUITES),
     on_source("cluster_long", PROGRAMS, CLUSTER_SUITES),
     on_source("examples", PROGRAMS, PAGE_RUNNER, CRATE_PAGES, pages("embedding")),

@@ -40,9 +40,10 @@ settings! {
         /// Dedicated directory for the write-ahead log (WAL) (default: inside the data directory)
         wal_dir: String, text("DIR");
         /// Number of applied entries that triggers a Raft snapshot (default 10000; 100000 with --compat-version 3.4 or
-        /// 3.5)
+        /// 3.5). 120 MiB of entries also trigger one
         snapshot_count: u64, uint("N");
-        /// Number of Raft entries retained after a snapshot so that slow followers can catch up
+        /// Number of Raft entries retained after a snapshot so that slow followers can catch up, within the WAL's
+        /// size limit
         snapshot_catchup_entries: u64 = "5000", uint("N"),
             was_experimental(), alias_key(Some("experimental-snapshot-catch-up-entries"));
         /// Heartbeat interval in milliseconds
@@ -95,7 +96,8 @@ settings! {
         /// unlimited
         archive_max_bytes: u64 = "0", size(parse_bytes), varve_only();
         /// Encrypt the archive with the first age secret key in this file (see varveutl archive keygen). Without it,
-        /// the archive contains all keys, values and auth tokens in plain text
+        /// the archive contains all keys, values and password hashes in plain text, and the member does not write to an
+        /// archive that is already encrypted
         archive_key_file: String, text("FILE"), varve_only();
         /// Rebuild a corrupt database from a Varve peer, the WAL or the archive
         auto_repair: bool = "true", BOOL, varve_only();
@@ -328,7 +330,7 @@ settings! {
 
     "Unsafe" {
         /// Remove all other members and start a single-member cluster from this data directory, to recover from quorum
-        /// loss
+        /// loss. A repeat is refused once members have joined
         force_new_cluster: bool = "false", BOOL;
         /// Disable fsync. A power failure or OS crash can lose data
         unsafe_no_fsync: bool = "false", BOOL;

@@ -246,7 +246,7 @@ fn tell_quota(quota_bytes: u64, engine: EngineKind) {
     match engine {
         EngineKind::Lsm => tracing::info!(
             quota_bytes,
-            "the backend quota applies to live data, not to file sizes"
+            "the backend quota applies to live data and the key index, not to file sizes"
         ),
         EngineKind::Btree if quota_bytes > RECOMMENDED_MAXIMUM => tracing::warn!(
             "quota-backend-bytes {quota_bytes} is above the recommended maximum {RECOMMENDED_MAXIMUM}"
