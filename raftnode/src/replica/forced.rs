@@ -64,7 +64,7 @@ fn members(boot: &Bootstrapped) -> io::Result<BTreeSet<u64>> {
         .chain(&state.learners)
         .copied()
         .collect();
-    for entry in boot.entries_where(|entry| entry.r#type() == EntryType::EntryConfChange) {
+    for entry in boot.conf_changes_where(|entry| entry.r#type() == EntryType::EntryConfChange) {
         let change = varve_raft::decode_conf_change(&entry).map_err(io::Error::other)?;
         for change in change.iter().flat_map(|it| &it.changes) {
             if change.r#type() == ConfChangeType::ConfChangeRemoveNode {
