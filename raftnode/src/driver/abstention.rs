@@ -37,6 +37,8 @@ pub(super) struct Proofs {
     /// Leaders from this term on have every committed entry.
     proven_term: Option<u64>,
     read_index: u64,
+    /// Whether the leader's log is known to begin with the same state as this member's.
+    shares_origin: bool,
     /// The append or snapshot that waits for the proof.
     held: Option<Message>,
     /// The last term and index of each voter that has campaigned.
@@ -169,7 +171,7 @@ impl Driver {
         }
         if self.proofs.is_proven(message.term) {
             self.step_held();
-            return self.step_core(message);
+            return self.follow(message);
         }
         if self.ticks >= self.proofs.next_request {
             self.proofs.next_request = self.ticks + 1;
@@ -192,8 +194,32 @@ impl Driver {
     fn step_held(&mut self) {
         let held = self.proofs.held.take();
         if let Some(message) = held.filter(|it| self.proofs.is_proven(it.term)) {
-            self.step_core(message);
+            self.follow(message);
         }
+    }
+
+    /// A restore writes the same first entries as a bootstrap, over other data. So until this member knows that the leader's log
+    /// replays from an empty state, it asks for index 1. The leader of a restored cluster responds with a snapshot.
+    fn follow(&mut self, message: Message) {
+        let is_append = message.r#type() == MessageType::MsgApp;
+        self.proofs.shares_origin |= match message.r#type() {
+            MessageType::MsgApp => message.index == 0,
+            // The leader has this member's acknowledgement, and does not go back before it.
+            MessageType::MsgHeartbeat => message.commit > 0,
+            _ => false,
+        };
+        if !is_append || self.proofs.shares_origin || self.raw.last_position().0 != FIRST_TERM {
+            return self.step_core(message);
+        }
+        self.send(vec![Message {
+            r#type: MessageType::MsgAppResp.into(),
+            from: self.id,
+            to: message.from,
+            term: message.term,
+            index: message.index,
+            reject: true,
+            ..Message::default()
+        }]);
     }
 
     /// The new hard state is written with the entries or after them, and before any response.

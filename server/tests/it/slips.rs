@@ -107,6 +107,50 @@ fn a_wiped_member_elects_no_stale_etcd() {
     write_survives_a_wipe(&etcd().unwrap(), "new");
 }
 
+/// The restore gives it the IDs and the first entries of a bootstrap, which has none of the restored keys.
+fn restored_keys_survive_a_wipe(peer: &Program) {
+    let mut group = group(vec![peer.clone(), binary(), peer.clone()]);
+    group.start_all();
+    group.ctl(&[1], &["put", "k", "restored"]);
+    let backup = group.dir.path().join("backup");
+    group.ctl(&[1], &["snapshot", "save", backup.to_str().unwrap()]);
+    for seat in ALL {
+        wipe(&mut group, seat);
+        let seat = &group.seats[seat];
+        let restore = Command::new(varve_testkit::program("varveutl"))
+            .args(["snapshot", "restore", "--initial-cluster-token=tkn"])
+            .args(["--name", &seat.name, "--initial-cluster"])
+            .arg(group.initial_cluster(&ALL))
+            .args(["--initial-advertise-peer-urls", &seat.peer_url()])
+            .arg("--data-dir")
+            .args([&seat.data_dir, &backup])
+            .output()
+            .unwrap();
+        assert!(restore.status.success(), "{restore:?}");
+    }
+    group.start_all();
+    wipe(&mut group, 1);
+    group.seats[0].stop();
+    group.seats[2].stop();
+
+    group.start(1, &ALL, "new");
+    wait_second_bootstrap(&group, 1);
+    group.start(0, &ALL, "new");
+    group.start(2, &ALL, "new");
+    assert_eq!(value(&group, 1), "restored");
+}
+
+#[test]
+fn a_wiped_member_of_a_restored_cluster_gets_the_restored_keys() {
+    restored_keys_survive_a_wipe(&binary());
+}
+
+#[test]
+#[ignore = "needs etcd 3.5.1 (VARVE_ETCD_DIR)"]
+fn a_wiped_member_gets_the_restored_keys_from_etcd() {
+    restored_keys_survive_a_wipe(&etcd().unwrap());
+}
+
 /// The second voter starts only after the first has lost its quorum, and is killed before it has received anything.
 fn second_voter_restores_the_quorum(founder: Program) {
     let mut group = group(vec![founder]);

@@ -21,7 +21,7 @@ impl World<'_> {
             self.stop(id);
         }
         let flags = self.slot(victim).flags.clone();
-        // It bootstraps if no peer responds. That reproduces only the first cluster, and only with its member list.
+        // It bootstraps if no peer responds. The ledger would reject the entries of another member list.
         let bootstraps = self.slot(victim).history == 0
             && flags.initial_cluster == initial_cluster(self.founders())
             && self.rng.chance(500);
