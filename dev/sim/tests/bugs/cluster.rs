@@ -61,7 +61,7 @@ bugs! {
     an_unvalidated_proposal: UnvalidatedProposal, Faults, 0, "not canonical";
     a_checkpoint_that_ends_a_renewed_lease: RenewalKeepsCheckpoint, Faults, 0, "ended early";
     a_local_learner_limit: LocalLearnerLimit, Faults, 6, "a different configuration";
-    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 170, "leases:";
+    leases_counted_before_the_grant_is_applied: LeasesCountedEarly, Faults, 450, "leases:";
     a_transfer_that_is_published_late: TransferPublishedLate, Faults, 35, "leases:";
     progress_that_passes_an_event: ProgressPassesEvent, Faults, 66, "progress was reported";
     a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 220, "is in the index but not in the backend";
