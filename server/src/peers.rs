@@ -6,6 +6,7 @@ pub(crate) mod callers;
 pub(crate) mod client;
 pub(crate) mod cluster_api;
 pub(crate) mod links;
+pub(crate) mod proof;
 pub(crate) mod routes;
 pub(crate) mod tickets;
 pub(crate) mod urls;

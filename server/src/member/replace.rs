@@ -17,8 +17,9 @@ use varve_raftnode::membership::{Cluster, Member, member_id, to_json};
 
 use crate::member::core::Core;
 use crate::observe::metrics::Action;
-use crate::peers::routes::{self, Claim, Early, RejoinRequest, RejoinResponse};
-use crate::peers::tickets::Proof;
+use crate::peers::proof::Proof;
+use crate::peers::routes::{self, Early, RejoinRequest, RejoinResponse};
+use crate::peers::tickets::Claim;
 use crate::peers::urls::same_urls;
 
 /// How long to wait for a quorum before responding from local state.

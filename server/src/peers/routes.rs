@@ -35,8 +35,6 @@ pub(crate) const VOUCH: &str = "/varve/vouch";
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 /// The sender's peer URLs, on every request of the Raft transport.
 pub(crate) const PEER_URLS: &str = "x-peerurls";
-/// The sender's ticket for this request.
-pub(crate) const TICKET: &str = "x-varve-ticket";
 /// Set on the 503 of a starting member that has never had any data.
 pub(crate) const NO_DATA: &str = "x-varve-no-data";
 /// Set on the 503 of a starting member that is examining its WAL: a [`Starting`] as JSON.
@@ -51,14 +49,6 @@ pub(crate) const DATABASE_BYTES: &str = "x-varve-database-bytes";
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct MemberRequest {
     pub(crate) id: u64,
-}
-
-/// The body of [`VOUCH`]. The response is whether the recipient has a request in flight with this route and ticket. A
-/// starting member responds too.
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Claim {
-    pub(crate) route: String,
-    pub(crate) ticket: String,
 }
 
 /// The optional body of [`MAX_LEARNERS`], which Varve 0.2 ignores.

@@ -7,8 +7,8 @@ use varve_tls::read_certificates;
 
 use super::{PeerHttp, text};
 use crate::config::Config;
-use crate::peers::routes::{self, Claim};
-use crate::peers::tickets::Proof;
+use crate::peers::proof::Proof;
+use crate::peers::tickets::{Claim, TICKET};
 
 pub(super) struct Caller {
     pub(super) claim: Claim,
@@ -17,7 +17,7 @@ pub(super) struct Caller {
 
 impl Caller {
     pub(super) fn of(request: &Request<HttpBody>, peer: &Peer) -> Self {
-        let ticket = request.headers().get(routes::TICKET);
+        let ticket = request.headers().get(TICKET);
         let ticket = ticket.and_then(|ticket| ticket.to_str().ok());
         Self {
             claim: Claim {

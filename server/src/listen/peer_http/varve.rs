@@ -23,11 +23,12 @@ use crate::duties::comparison;
 use crate::duties::corruption::{HashAnswer, HashRequest, hash};
 use crate::member::history;
 use crate::member::replace::is_replacement;
+use crate::peers::proof::Proof;
 use crate::peers::routes::{
     self, History, HistoryRequest, LeasesRequest, LimitRequest, MemberRequest, RejoinRequest,
     SummaryRequest, VerdictRequest,
 };
-use crate::peers::tickets::{Proof, Tickets};
+use crate::peers::tickets::Tickets;
 use crate::runtime::spawn_blocking;
 
 const CHUNK_BYTES: u64 = 256 << 10;
