@@ -232,7 +232,7 @@ impl HttpHandler for PeerHttp {
         mut request: Request<HttpBody>,
         peer: Peer,
     ) -> Pin<Box<dyn Future<Output = Response<HttpBody>> + Send + '_>> {
-        if browser::is_from_page(request.headers()) {
+        if browser::is_from_page(&request) {
             let refusal = text(
                 StatusCode::FORBIDDEN,
                 "the peer URL does not serve browsers",

@@ -1,4 +1,7 @@
 //! No web page reaches the store unless `--cors` names it.
+use std::io::{Read as _, Write as _};
+use std::net::TcpStream;
+
 use varve_testkit::HttpRequest;
 
 use crate::harness::{CLIENT_PORT, Member, PEER_PORT, require_varve, scratch};
@@ -42,11 +45,10 @@ fn pages_are_refused_by_default() {
     let member = member(dir.path(), &[]);
     let server = member.start();
     let rebound = ("Host", "page.test:2379");
-    let pages: [&[_]; 4] = [
+    let pages: [&[_]; 3] = [
         &[("Origin", "http://page.test")],
         &[("Origin", "null")],
         &[rebound, ("Origin", "http://page.test:2379")],
-        &[rebound, ("Accept-Language", "en")],
     ];
     for page in pages {
         for route in ROUTES
@@ -66,6 +68,12 @@ fn pages_are_refused_by_default() {
                 "{route:?} {page:?}"
             );
         }
+    }
+    // A GET after DNS rebinding has no origin.
+    let page = [rebound, ("Accept-Language", "*")];
+    assert_eq!(status(&member, PEER_PORT, ("GET", "/members"), &page), 403);
+    for route in ROUTES.into_iter().filter(|(method, _)| *method == "GET") {
+        assert_eq!(status(&member, CLIENT_PORT, route, &page), 403, "{route:?}");
     }
     assert!(
         server
@@ -94,6 +102,30 @@ fn pages_are_refused_by_default() {
                 "{route:?} {program:?}"
             );
         }
+    }
+}
+
+#[test]
+fn libraries_reach_the_gateway_under_any_name() {
+    let dir = scratch();
+    let member = member(dir.path(), &[]);
+    let _server = member.start();
+    let node = [("Host", "service.test"), ("Accept-Language", "*")];
+    assert_eq!(status(&member, CLIENT_PORT, ROUTES[0], &node), 200);
+    for (origin, agent, expected) in [
+        ("http://service.test", "python", "101"),
+        ("http://service.test", "Mozilla/5.0", "403"),
+        ("http://page.test", "python", "403"),
+    ] {
+        let mut stream = TcpStream::connect((member.address, CLIENT_PORT)).unwrap();
+        let request = format!(
+            "GET /v3/watch HTTP/1.1\r\nHost: service.test\r\nOrigin: {origin}\r\nUser-Agent: {agent}\r\nAccept-Language: *\r\n\
+             Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: a2V5\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).unwrap();
+        let mut head = [0; 12];
+        stream.read_exact(&mut head).unwrap();
+        assert_eq!(&head[9..], expected.as_bytes(), "{origin} {agent}");
     }
 }
 

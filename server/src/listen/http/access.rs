@@ -52,11 +52,14 @@ impl AccessControl {
         let target = || format!("{scheme}://{}", authority_of(request));
         let origin = match request.headers().get(header::ORIGIN) {
             Some(origin) => String::from_utf8_lossy(origin.as_bytes()).into_owned(),
-            None if browser::may_be_rebound(request.headers()) => target(),
+            None if browser::may_be_rebound(request) => target(),
             None => return None,
         };
         // WebSocket libraries send the server's own origin. With TLS, the certificate has proven the name.
-        let is_own = origin == target() && (is_secure || self.is_own_name(host_of(request)));
+        let is_own = origin == target()
+            && (is_secure
+                || self.is_own_name(host_of(request))
+                || browser::is_library_websocket(request.headers()));
         if is_own || self.names(&origin) {
             return None;
         }
