@@ -102,6 +102,9 @@ fn empty() -> EncodedMessage {
 }
 
 impl Probe for Nobody {
+    fn is_outvoted(&self) -> bool {
+        false
+    }
     fn alarms(&self) -> Vec<&'static str> {
         Vec::new()
     }

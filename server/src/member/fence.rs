@@ -1,9 +1,7 @@
 //! Whether a quorum has outvoted this member's data. A fenced member votes and applies entries, but serves no data.
 //!
-//! The verdict is stored beside the database, so it survives a restart. It ends when the database is replaced, when it
-//! matches a quorum's again, or when no voter with the other data remains. The last case lets an operator keep this
-//! member's data by removing the others, and means that some voter always serves.
-use std::collections::BTreeSet;
+//! The verdict is stored beside the database, so it survives a restart. It ends when the database is replaced, or matches a
+//! quorum's. A change of the voters proves nothing, unless it leaves only this member: that is how an operator keeps its data.
 use std::io::ErrorKind::NotFound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -17,24 +15,10 @@ use varve_vfs::{DynFs, durable};
 use crate::seeded::RecoveryBug;
 
 /// The contents of `member/snap/db.outvoted`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Verdict {
-    /// The voters that have the quorum's data.
-    pub(crate) voters: BTreeSet<u64>,
     /// Whether this member's users or roles are part of the difference.
     pub(crate) auth_differs: bool,
-    #[serde(skip)]
-    is_stored: bool,
-}
-
-impl Verdict {
-    pub(crate) fn new(voters: BTreeSet<u64>, auth_differs: bool) -> Self {
-        Self {
-            voters,
-            auth_differs,
-            is_stored: false,
-        }
-    }
 }
 
 #[derive(Debug)]
@@ -44,10 +28,12 @@ pub(crate) struct Fence {
     verdict: watch::Sender<Option<Verdict>>,
     /// Whether there is a verdict. Every request reads this.
     is_set: AtomicBool,
+    /// Whether the file was written. It changes under the lock of `verdict`.
+    is_stored: AtomicBool,
 }
 
 impl Fence {
-    /// A file that cannot be read still shows that there was a verdict, so all other voters are taken to disagree.
+    /// A file that cannot be read still shows that there was a verdict.
     pub(crate) fn load(fs: DynFs, snap_dir: &Path, cluster: &Cluster) -> Self {
         let path = snap_dir.join(OUTVOTED_MARKER);
         let verdict = match fs.read(&path) {
@@ -57,17 +43,15 @@ impl Fence {
                 let stored = contents
                     .ok()
                     .and_then(|it| serde_json::from_slice(&it).ok());
-                let mut verdict =
-                    stored.unwrap_or_else(|| Verdict::new(other_voters(cluster), true));
-                verdict.is_stored = true;
-                Some(verdict)
+                Some(stored.unwrap_or(Verdict { auth_differs: true }))
             }
         };
         let fence = Self {
             fs,
             path,
-            is_set: AtomicBool::new(verdict.is_some()),
             verdict: watch::Sender::new(verdict),
+            is_set: AtomicBool::new(verdict.is_some()),
+            is_stored: AtomicBool::new(verdict.is_some()),
         };
         fence.review(cluster);
         fence
@@ -78,7 +62,7 @@ impl Fence {
     }
 
     pub(crate) fn verdict(&self) -> Option<Verdict> {
-        self.verdict.borrow().clone()
+        *self.verdict.borrow()
     }
 
     pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Verdict>> {
@@ -90,54 +74,43 @@ impl Fence {
         drop(self.subscribe().wait_for(Option::is_some).await);
     }
 
-    /// Ends the verdict if the database was replaced, which removes the file, or if its voters were removed.
+    /// Ends the verdict if the database was replaced, which removes the file, or if this member is the only voter.
     pub(crate) fn review(&self, cluster: &Cluster) {
-        let voters = other_voters(cluster);
-        self.update(|verdict| {
-            verdict.take_if(|it| it.is_stored && self.fs.exists(&self.path).is_ok_and(|it| !it));
-            if let Some(verdict) = verdict {
-                verdict.voters.retain(|id| voters.contains(id));
-            }
-        });
+        let is_replaced = || {
+            self.is_stored.load(Ordering::Relaxed) && self.fs.exists(&self.path).is_ok_and(|it| !it)
+        };
+        let voters = cluster.voters().map(|voter| voter.id);
+        if self.is_set() && (voters.eq([cluster.local_id]) || is_replaced()) {
+            self.set(None);
+        }
     }
 
-    /// Changes the verdict, and stores it. One without voters ends.
-    pub(crate) fn update(&self, change: impl FnOnce(&mut Option<Verdict>)) {
+    /// Changes the verdict, and stores it. The next call repeats a write that fails.
+    pub(crate) fn set(&self, new: Option<Verdict>) {
         self.verdict.send_if_modified(|verdict| {
-            let before = verdict.clone();
-            change(verdict);
-            verdict.take_if(|it| it.voters.is_empty());
-            self.is_set.store(verdict.is_some(), Ordering::Release);
-            let is_changed = *verdict != before;
-            if is_changed {
-                self.store(verdict.as_mut());
+            let is_changed = std::mem::replace(verdict, new) != new;
+            self.is_set.store(new.is_some(), Ordering::Release);
+            if is_changed || self.is_stored.load(Ordering::Relaxed) != new.is_some() {
+                self.store(new);
             }
             is_changed
         });
     }
 
-    /// The next comparison repeats a write that fails.
-    fn store(&self, verdict: Option<&mut Verdict>) {
+    fn store(&self, verdict: Option<Verdict>) {
         let result = match verdict {
             Some(verdict) => {
-                let json = to_json(verdict);
-                let written = durable::write_file(&*self.fs, &self.path, json.as_bytes(), 0o600);
-                verdict.is_stored |= written.is_ok();
-                written
+                durable::write_file(&*self.fs, &self.path, to_json(&verdict).as_bytes(), 0o600)
             }
             None => self.fs.remove_file(&self.path),
         };
-        if let Err(error) = result
-            && error.kind() != NotFound
-        {
-            tracing::error!(%error, path = %self.path.display(), "failed to store the result of a comparison");
+        match result {
+            Err(error) if verdict.is_some() || error.kind() != NotFound => {
+                tracing::error!(%error, path = %self.path.display(), "failed to store the result of a comparison");
+            }
+            _ => self.is_stored.store(verdict.is_some(), Ordering::Relaxed),
         }
     }
-}
-
-fn other_voters(cluster: &Cluster) -> BTreeSet<u64> {
-    let voters = cluster.voters().map(|voter| voter.id);
-    voters.filter(|id| *id != cluster.local_id).collect()
 }
 
 #[cfg(test)]
@@ -166,7 +139,9 @@ mod tests {
     fn fenced(disk: &SimFs) -> Fence {
         let fence = load(disk, &[1, 2, 3]);
         assert!(!fence.is_set());
-        fence.update(|verdict| *verdict = Some(Verdict::new([2, 3].into(), false)));
+        fence.set(Some(Verdict {
+            auth_differs: false,
+        }));
         fence
     }
 
@@ -190,12 +165,12 @@ mod tests {
     }
 
     #[test]
-    fn a_verdict_ends_with_its_last_voter() {
+    fn a_verdict_outlasts_the_voters_unless_none_is_left() {
         let disk = SimFs::new();
         let fence = fenced(&disk);
-        fence.review(&cluster(&[1, 3, 4]));
-        assert!(fence.is_set());
         fence.review(&cluster(&[1, 4]));
+        assert!(fence.is_set());
+        fence.review(&cluster(&[1]));
         assert!(!fence.is_set());
         assert!(!load(&disk, &[1, 2, 3]).is_set());
     }

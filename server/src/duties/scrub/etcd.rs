@@ -66,7 +66,7 @@ pub(super) async fn run(core: &Arc<Core>, results: &Results<'_>) {
             has_news |= voter.has_result && voter.paused_at != before;
         }
         // A vote costs each voter a scan, so it is held only if it can change the fence.
-        let is_outnumbered = results.differing().len() >= verdict::majority(core);
+        let is_outnumbered = results.differing().len() >= verdict::majority(members.len());
         if has_news && is_outnumbered != core.fence().is_set() {
             vote(core, &members, revision).await;
         }

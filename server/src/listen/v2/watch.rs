@@ -16,7 +16,7 @@ use crate::member::core::Core;
 
 struct Events {
     watcher: Watcher,
-    /// Completes when the server begins to stop.
+    /// Completes when the server begins to stop, or is fenced.
     stop: Pin<Box<dyn Future<Output = ()> + Send>>,
 }
 
@@ -25,7 +25,13 @@ pub(super) fn events(core: &Arc<Core>, watcher: Watcher) -> HttpBody {
     let core = Arc::clone(core);
     let events = Events {
         watcher,
-        stop: Box::pin(async move { core.shutdown_signal().await }),
+        stop: Box::pin(async move {
+            tokio::select! {
+                biased;
+                () = core.shutdown_signal() => {}
+                () = core.fence().wait() => {}
+            }
+        }),
     };
     events.map_err(|never| match never {}).boxed_unsync()
 }
