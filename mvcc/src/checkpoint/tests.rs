@@ -173,7 +173,7 @@ fn run(role: Role, seed: u64) -> [usize; 3] {
         match rng.u8(..32) {
             0..16 => write(&store, rng),
             16 if role != Role::Store => {
-                drop(store.write_with(|txn| txn.compact_lazily(store.revision())))
+                drop(store.write_with(|txn| txn.compact_lazily(store.revision())));
             }
             16..19 => drop(store.write_with(|txn| txn.compact(store.revision() - rng.i64(0..8)))),
             19..25 => (0..rng.u8(..6)).for_each(|_| _ = store.step_compaction().unwrap()),
@@ -351,7 +351,7 @@ fn open_large(disk: &SimFs, manual: bool) -> Store {
 /// Deletes keys that the checkpoint has, and accepts a compaction that removes their tombstones.
 fn accept_compaction(store: &Store, prefix: &'static str) -> i64 {
     store.write_with(|txn| txn.delete_prefix(prefix)).unwrap();
-    put(&store, "z".into());
+    put(store, "z".into());
     let at = store.revision();
     store.write_with(|txn| txn.compact(at)).unwrap();
     at

@@ -49,7 +49,7 @@ impl Db {
     }
 
     /// Like [`reclaim`](Self::reclaim), and succeeds only if no file has a key or value that was deleted, overwritten or expired
-    /// before the call. It discards no history, which [`compact`](Self::compact) and [`erase_history`](Self::erase_history) do.
+    /// before the call. It keeps the revisions after the last compaction, which [`erase_history`](Self::erase_history) discards.
     ///
     /// It reads the whole key index, rewrites all files of an LSM database, and waits for another thread's transaction. If the
     /// current revision is compacted and has deleted a key, this adds a revision without changes and compacts at that one.

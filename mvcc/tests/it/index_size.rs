@@ -56,7 +56,7 @@ fn the_size_follows_the_rows_through_compactions_and_restarts() {
                 2 => {
                     _ = store
                         .write_with(|txn| txn.delete_prefix(key[..1].to_owned()))
-                        .unwrap()
+                        .unwrap();
                 }
                 3..8 => _ = delete(&store, &key),
                 _ => _ = put(&store, &key, ""),

@@ -138,7 +138,7 @@ fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
             "--offline=false" => {}
             "--help" | "-h" | "--service" => own.push(arg),
             text if text.starts_with("--output=") || text.starts_with("--service=") => {
-                own.push(arg)
+                own.push(arg);
             }
             text if text.starts_with("-output=") => own.push(OsString::from(format!("-{text}"))),
             _ => etcd.push(arg),

@@ -102,7 +102,7 @@ fn refused(words: &str, file: &str, parts: &[&str]) {
 
 /// Whether TLS gets a response, with the certificate in `certs_dir` or without one.
 fn is_served(address: Ipv4Addr, port: u16, certs_dir: Option<&Path>) -> bool {
-    let file = |name| certs_dir.map(|dir| dir.join(name)).unwrap_or_default();
+    let file = |name| certs_dir.map_or_default(|dir| dir.join(name));
     let files = TlsFiles {
         cert: file("a.crt"),
         key: file("a.key"),

@@ -170,7 +170,7 @@ fn authentication_stays_off_only_if_a_record_shows_that_no_user_ever_existed() {
         member.put("key", "value");
         member.close();
         edit(&dir.join("data/member/snap/db"), |bytes| {
-            bytes[..8192].fill(0)
+            bytes[..8192].fill(0);
         });
         let (_, report) = salvage(dir, "data", &[]);
         assert_eq!(auth_flag(dir), expected, "{report}");

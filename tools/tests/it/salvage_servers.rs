@@ -28,7 +28,7 @@ fn restore_and_serve(utl: &Path, server: &Path) {
                 varve_mvcc::schema::AUTH,
                 "authRevision".into(),
                 revision.into(),
-            )
+            );
         });
         member.fill();
         member.put("lost", "corrupt value");

@@ -105,7 +105,7 @@ fn erase_succeeds_only_once_the_history_has_no_obsolete_data() {
                 .keyspace(MARK)
                 .put("k", MARK)
                 .and(db.drop_keyspace(MARK))
-                .unwrap()
+                .unwrap();
         },
         |db, fixture| {
             db.put_with_ttl(MARK, MARK, Duration::from_secs(1)).unwrap();

@@ -143,8 +143,7 @@ fn append(world: &World, entries: &[Entry]) {
             commit: entry.index,
         };
         let is_last = std::ptr::eq(entry, entries.last().unwrap());
-        wal.save(Some(&state).filter(|_| is_last), [entry], true)
-            .unwrap();
+        wal.save(is_last.then_some(&state), [entry], true).unwrap();
     }
 }
 
