@@ -1,6 +1,4 @@
 //! Frees the space of a cluster's history, for `alarm disarm --compact`.
-use std::time::Duration;
-
 use varve_client::proto::etcdserverpb::{
     CompactionRequest, DefragmentRequest, MemberListRequest, RangeRequest, ResponseHeader,
     StatusRequest, StatusResponse,
@@ -16,8 +14,14 @@ use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
 use crate::ctl::output::{tell, text};
 
-/// Varve 0.5 updates the reserve's metric only this often.
-const RESERVE_REFRESH: Duration = Duration::from_millis(500);
+/// The default of `--max-request-bytes`.
+const REQUEST_BYTES: i64 = 3 << 19;
+
+/// Whether a database leaves too little of its quota. A member rejects a write that would reach the quota, so success
+/// needs room for the largest request, and a tenth of the quota for growth and for the reserve of a Kubernetes store.
+fn lacks_headroom(size: i64, quota: i64) -> bool {
+    quota > 0 && size > quota - quota / 10 - REQUEST_BYTES.min(quota / 2)
+}
 
 /// Near its quota, a member of a Kubernetes store rejects writes without an alarm.
 fn is_reserve_active(metrics: &Metrics) -> bool {
@@ -58,22 +62,6 @@ pub(super) async fn ensure_full(context: &Context, client: &Client) -> Result<()
         "nothing was compacted: there is no NOSPACE alarm, and no database is known to be near its quota. {next}"
     );
     Err(Failure::new(Exit::Error, text::line(&text)))
-}
-
-/// Whether the member at `url` still rejects writes to keep its reserve.
-async fn keeps_reserve(context: &Context, url: &str) -> Result<bool, Failure> {
-    let http = Http::new(&context.global)?;
-    for _ in 0..4 {
-        let reply = http.metrics(url).await.map_err(|cause| {
-            let text = format!("failed to check whether it accepts writes: {cause}");
-            Failure::new(Exit::Error, text)
-        })?;
-        if !is_reserve_active(&Metrics::parse(&reply.body)) {
-            return Ok(false);
-        }
-        tokio::time::sleep(RESERVE_REFRESH).await;
-    }
-    Ok(true)
 }
 
 /// Compacts to the current revision, and defragments one member after another, because etcd serves no requests meanwhile.
@@ -196,14 +184,14 @@ async fn shrink(
     };
     let after = checked(&client, context.scan(&client, work).await)?;
     let quota = quota(&before, &seen.metrics);
-    let exceeds_quota = |bytes: i64| quota.is_some_and(|quota| (1..=bytes).contains(&quota));
     let Some(after) = after else {
         let text = format!(
             "this learner rejects defragmentation, and keeps its {}",
             signed_size(before.db_size)
         );
         // A learner that is almost full would raise the alarm again with the next writes.
-        return if exceeds_quota(before.db_size.saturating_add(before.db_size / 4)) {
+        let size = before.db_size;
+        return if quota.is_some_and(|it| is_nearly_full(size, it) || lacks_headroom(size, it)) {
             Err(fail(format!(
                 "{text}; stop it, run varveutl defrag on its data directory, start it, and repeat this command"
             )))
@@ -217,14 +205,10 @@ async fn shrink(
         )));
     }
     let size = signed_size(after.db_size);
-    if exceeds_quota(after.db_size) {
+    if let Some(quota) = quota.filter(|quota| lacks_headroom(after.db_size, *quota)) {
         return Err(fail(format!(
-            "its live data ({size}) exceeds the quota; delete keys or increase --quota-backend-bytes, and repeat this command"
-        )));
-    }
-    if is_reserve_active(&seen.metrics) && keeps_reserve(context, url).await? {
-        return Err(fail(format!(
-            "its live data ({size}) leaves only the reserve for Kubernetes' compactor; delete keys or increase --quota-backend-bytes, and repeat this command"
+            "its live data ({size}) leaves too little of the quota ({}) for new writes; delete keys or increase --quota-backend-bytes, and repeat this command",
+            signed_size(quota)
         )));
     }
     let unknown = quota.map_or("; its quota is unknown", |_| "");

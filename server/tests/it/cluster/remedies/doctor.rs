@@ -167,8 +167,33 @@ fn the_alarm_stays_while_live_keys_exceed_the_quota() {
     group.restart(0);
     assert!(!put_large(&group));
     let refusal = run(&group, &doctor(&group, &[], "NOSPACE"), 1);
-    assert!(refusal.contains("exceeds the quota"), "{refusal}");
+    assert!(refusal.contains("too little of the quota"), "{refusal}");
     assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
+}
+
+#[test]
+fn the_alarm_stays_until_live_keys_leave_room_for_writes() {
+    for engine in [BTREE, LSM] {
+        let mut group = cluster(1, &[engine]);
+        for key in 0..10 {
+            group.ctl(&[0], &["put", &format!("live/{key}"), &large_value()]);
+        }
+        group.ctl(&[0], &["compaction", "current", "--physical"]);
+        group.ctl(&[0], &["defrag"]);
+        let status = group.ctl(&[0], &["endpoint", "status", "-w=json"]);
+        let quota = field(&status, "dbSize").unwrap() + 50_000;
+        group.seats[0].stop();
+        group.flags.push(format!("--quota-backend-bytes={quota}"));
+        group.restart(0);
+        assert!(!put_large(&group));
+        let command = doctor(&group, &[], "NOSPACE");
+        let refusal = run(&group, &command, 1);
+        assert!(refusal.contains("delete keys"), "{refusal}");
+        assert!(group.ctl(&[0], &["alarm", "list"]).contains("NOSPACE"));
+        group.ctl(&[0], &["del", "--prefix", "live/"]);
+        run(&group, &command, 0);
+        assert!(put_large(&group));
+    }
 }
 
 #[test]
