@@ -10,20 +10,25 @@ use crate::member::core::Core;
 use crate::member::quota::COMPACTOR_KEY;
 use crate::observe::metrics::Compactor;
 
-/// Whether authentication is enabled, and `user` exists without the root role.
+/// Whether authentication is enabled, and `user` lacks the root role. A certificate can name a user that does not exist.
 fn lacks_root(core: &Core, user: &Bytes) -> bool {
     let who = Identity {
         user: user.clone(),
         revision: core.auth().revision(),
     };
-    core.auth().rules().check_admin(&who) == Err(RpcError::PermissionDenied)
+    core.auth().rules().check_admin(&who).is_err()
+}
+
+/// Whether the caller has a valid token or certificate. An anonymous one must not be able to raise an alert.
+fn is_verified(core: &Core, ctx: &RequestCtx, who: &Identity) -> bool {
+    !who.user.is_empty() || core.has_only_a_certificate(ctx)
 }
 
 /// Rejects a `Compact` call without the root role.
 pub(super) async fn check_compact(core: &Core, ctx: &RequestCtx) -> Result<(), Status> {
     let who = core.identify(ctx).await?;
     let verdict = core.auth().rules().check_admin(&who);
-    if verdict == Err(RpcError::PermissionDenied) {
+    if verdict.is_err() && is_verified(core, ctx, &who) {
         let update = PutRequest {
             key: Bytes::from_static(COMPACTOR_KEY),
             ..PutRequest::default()
@@ -40,8 +45,10 @@ pub(super) async fn check_compact(core: &Core, ctx: &RequestCtx) -> Result<(), S
 }
 
 /// The transaction that precedes Kubernetes' compaction has failed.
-pub(super) fn compactor_failed(core: &Core, who: &Identity, error: &Status) {
-    if error.code() == Code::PermissionDenied && lacks_root(core, &who.user) {
+pub(super) fn compactor_failed(core: &Core, ctx: &RequestCtx, who: &Identity, error: &Status) {
+    let is_refusal =
+        error.code() == Code::PermissionDenied || error.message() == RpcError::UserEmpty.text();
+    if is_refusal && is_verified(core, ctx, who) && lacks_root(core, &who.user) {
         let denials = core.metrics().denials();
         denials.record(Compactor::Kubernetes, &who.user);
     }

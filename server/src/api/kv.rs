@@ -218,7 +218,7 @@ pub(super) async fn txn(
     } else if admit::is_compactor(&request, message.len()) {
         let who = admit::exempt(work, ctx).await?;
         let outcome = apply_txn(core, work, &who, &request).await;
-        outcome.inspect_err(|error| denials::compactor_failed(core, &who, error))?
+        outcome.inspect_err(|error| denials::compactor_failed(core, ctx, &who, error))?
     } else {
         let who = admit::enter(work, ctx).await?;
         let demand = Demand::txn(core.store(), &request, message.len());

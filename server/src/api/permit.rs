@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
-use varve_rpc::{GATEWAY, Method, RequestCtx, Status, decode};
+use varve_rpc::{Method, RequestCtx, Status, decode};
 
 use super::denials;
 use crate::member::core::Core;
@@ -30,7 +30,9 @@ pub(super) async fn check(core: &Core, ctx: &RequestCtx, message: &Bytes) -> Res
     if caller == Caller::Anybody || !core.auth().is_enabled() {
         return Ok(());
     }
-    if ctx.method == Method::MemberList && has_only_a_certificate(core, ctx) {
+    // Patroni lists members this way before it logs in. etcd allows it unless the request passed through the JSON
+    // gateway with an `Accept` header.
+    if ctx.method == Method::MemberList && core.has_only_a_certificate(ctx) {
         return Ok(());
     }
     let only_looks = caller == Caller::ByAlarmAction
@@ -42,18 +44,6 @@ pub(super) async fn check(core: &Core, ctx: &RequestCtx, message: &Bytes) -> Res
     } else {
         core.require_admin(ctx).await
     }
-}
-
-/// Whether a verified client certificate, with or without a common name, is the caller's only credential.
-///
-/// Patroni lists members this way before it logs in. etcd allows it unless the request passed through the JSON gateway
-/// with an `Accept` header.
-fn has_only_a_certificate(core: &Core, ctx: &RequestCtx) -> bool {
-    let tls = core.config().client_tls.as_ref();
-    ctx.peer.secure
-        && tls.is_some_and(|tls| tls.client_cert_auth)
-        && ctx.token().is_none()
-        && !ctx.headers.contains_key(GATEWAY)
 }
 
 const fn caller(method: Method) -> Caller {

@@ -131,6 +131,15 @@ impl Core {
         )
     }
 
+    /// Whether a verified client certificate, with or without a common name, is the caller's only credential.
+    pub(crate) fn has_only_a_certificate(&self, ctx: &RequestCtx) -> bool {
+        let tls = self.config().client_tls.as_ref();
+        ctx.peer.secure
+            && tls.is_some_and(|tls| tls.client_cert_auth)
+            && ctx.token().is_none()
+            && !ctx.headers.contains_key(GATEWAY)
+    }
+
     /// Who holds a token, if it is good at that moment.
     fn identity_of(&self, holder: &TokenOwner, now: Instant) -> Option<Identity> {
         Some(Identity {

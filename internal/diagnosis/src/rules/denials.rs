@@ -26,7 +26,7 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
             "it is the API server's",
             Finding::bad(
                 "Kubernetes' compactions are denied",
-                "The API server's user lacks the root role. Without compaction, the history grows until the quota stops all writes.",
+                "The API server's user does not exist or lacks the root role. Without compaction, the history grows until the quota stops all writes.",
             ),
         ),
         // It may have been one mistyped command.
@@ -47,8 +47,9 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
             let steps = [
                 format!("Find the user under 'denied a compaction' in the log of: {names}."),
                 format!("If {condition}, run `varvectl user grant-role USER root`."),
+                "If that user does not exist, run `varvectl user add USER --no-password` first. The name is the client certificate's common name, and must not be empty.".to_owned(),
             ];
-            found.push(cluster.advise(finding, &[&steps[0], &steps[1]]));
+            found.push(cluster.advise(finding, &steps.each_ref().map(String::as_str)));
         }
     }
     found

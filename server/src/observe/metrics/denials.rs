@@ -12,6 +12,8 @@ use varve_telemetry::Registrar;
 const MEMORY: Duration = Duration::from_hours(1);
 /// A denial is logged if its user has had none for this long.
 const LOG_PAUSE: Duration = Duration::from_mins(1);
+/// The number of users that are remembered for each kind of client. Certificates can have any number of names.
+const MAX_USERS: usize = 64;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Compactor {
@@ -39,10 +41,24 @@ impl Denials {
         denials
     }
 
-    /// `user` must exist, so that a client cannot grow the map.
+    /// `user` must come from a token or a verified certificate.
     pub(crate) fn record(&self, compactor: Compactor, user: &[u8]) {
         let key = (compactor, Bytes::copy_from_slice(user));
-        let previous = self.last.lock().insert(key, Instant::now());
+        let mut last = self.last.lock();
+        let users = last.iter().filter(|((kind, _), _)| *kind == compactor);
+        if !last.contains_key(&key)
+            && users.clone().count() >= MAX_USERS
+            && let Some((oldest, time)) = users.min_by_key(|(_, time)| **time)
+        {
+            // This also limits the rate of the log messages.
+            if time.elapsed() < LOG_PAUSE {
+                return;
+            }
+            let oldest = oldest.clone();
+            last.remove(&oldest);
+        }
+        let previous = last.insert(key, Instant::now());
+        drop(last);
         if previous.is_none_or(|time| time.elapsed() >= LOG_PAUSE) {
             tracing::warn!(
                 user_name = %String::from_utf8_lossy(user),
@@ -62,5 +78,25 @@ impl Denials {
             let any = last.keys().any(|(denied, _)| *denied == compactor);
             self.gauges.with_label_values(&[label]).set(i64::from(any));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn many_names_neither_grow_the_record_nor_hide_the_api_server() {
+        let denials = Denials {
+            gauges: IntGaugeVec::new(prometheus::Opts::new("denied", "help"), &["client"]).unwrap(),
+            last: Mutex::default(),
+        };
+        for user in 0..2 * MAX_USERS {
+            denials.record(Compactor::Other, &user.to_le_bytes());
+        }
+        denials.record(Compactor::Kubernetes, b"api");
+        denials.refresh(|_| true);
+        assert_eq!(denials.last.lock().len(), MAX_USERS + 1);
+        assert_eq!(denials.gauges.with_label_values(&["kubernetes"]).get(), 1);
     }
 }

@@ -1,8 +1,12 @@
 //! Compactions that are denied to a user without the root role.
+use std::process::Command;
+
 use serde_json::Value;
+use varve_testkit::{CLIENT_PORT, ClusterPermit, Process, is_healthy, program};
 
 use super::super::{cluster, run, shell};
-use crate::cluster::group::Group;
+use crate::cluster::group::{Group, wait_for};
+use crate::harness::{COMMAND_TIMEOUT, DIAL_TIMEOUT, own_address, require_varve, scratch};
 
 /// What Kubernetes' API server sends before it compacts.
 const TXN: &str = r#"printf 'ver("compact_rev_key") = "0"\n\nput compact_rev_key 1\n\nget compact_rev_key\n\n' | varvectl txn"#;
@@ -38,8 +42,11 @@ fn is_denied(group: &Group, command: &str) -> bool {
 }
 
 fn finding(group: &Group) -> Option<Value> {
-    let report = shell(group, &as_user(group, "root", "varvectl doctor -w json")).stdout;
-    let report: Value = serde_json::from_slice(&report).unwrap();
+    denial_in(&shell(group, &as_user(group, "root", "varvectl doctor -w json")).stdout)
+}
+
+fn denial_in(report: &[u8]) -> Option<Value> {
+    let report: Value = serde_json::from_slice(report).unwrap();
     let mut findings = report["findings"].as_array().unwrap().iter();
     let found = findings.find(|it| it["summary"].as_str().unwrap().contains("denied"));
     found.cloned()
@@ -55,6 +62,8 @@ fn doctor_reports_a_denied_compaction_until_its_advice_is_followed() {
         let group = with_role(prefix);
         assert!(permitted.is_none_or(|command| !is_denied(&group, command)));
         assert!(is_denied(&group, "varvectl user list"));
+        let anonymous = format!("{denied} --endpoints {}", group.seats[0].client_url());
+        assert!(!shell(&group, &anonymous).status.success());
         assert_eq!(finding(&group), None);
 
         assert!(is_denied(&group, denied));
@@ -74,4 +83,54 @@ fn doctor_reports_a_denied_compaction_until_its_advice_is_followed() {
         assert_eq!(finding(&group), None);
         assert!(!is_denied(&group, denied));
     }
+}
+
+#[test]
+fn a_certificate_without_a_user_is_reported_until_the_advice_is_followed() {
+    const METRICS_PORT: u16 = CLIENT_PORT + 10;
+    require_varve();
+    let (dir, ip, _permit) = (scratch(), own_address(), ClusterPermit::acquire());
+    let command = |name: &str, args: &str| {
+        let mut command = Command::new(program(name));
+        command.current_dir(&dir).args(args.split(' '));
+        command
+    };
+    let args = format!(
+        "certs create tls --member a={ip},127.0.0.1 --client root --client api --client other"
+    );
+    let created = command("varveutl", &args).output().unwrap();
+    assert!(created.status.success(), "{created:?}");
+    let flags = format!(
+        "--name=a --certs-dir=tls --advertise-host={ip}:{CLIENT_PORT} --listen-metrics-urls=http://{ip}:{METRICS_PORT}"
+    );
+    let _member = Process::spawn(&mut command("varve", &flags), dir.path().join("log")).unwrap();
+    wait_for("the member", || {
+        is_healthy((ip, METRICS_PORT)).then_some(())
+    });
+    let run_as = |user: &str, line: &str| {
+        let script = format!(
+            r#"varvectl() {{ "$0" "$@"; }}; {line} --certs-dir=tls --cert-name={user} --endpoints={ip}:{CLIENT_PORT} {DIAL_TIMEOUT} {COMMAND_TIMEOUT}"#
+        );
+        let mut shell = Command::new("sh");
+        shell.current_dir(&dir).args(["-c", &script]);
+        shell.arg(program("varvectl")).output().unwrap()
+    };
+    let succeeds = |user: &str, line: &str| run_as(user, line).status.success();
+    let denial = || denial_in(&run_as("root", "varvectl doctor -w json").stdout);
+    assert!(succeeds("root", "varvectl user add root --no-password"));
+    assert!(succeeds("root", "varvectl auth enable"));
+    assert_eq!(denial(), None);
+
+    assert!(!succeeds("api", TXN));
+    let found = denial().unwrap();
+    assert_eq!(found["severity"], "bad", "{found}");
+    for step in [2, 1] {
+        let line = found["steps"][step].as_str().unwrap().split('`').nth(1);
+        assert!(succeeds("root", &line.unwrap().replace("USER", "api")));
+    }
+    assert_eq!(denial(), None);
+    assert!(succeeds("api", TXN));
+
+    assert!(!succeeds("other", COMPACT));
+    assert_eq!(denial().unwrap()["severity"], "note");
 }
