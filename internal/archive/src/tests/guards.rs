@@ -183,7 +183,29 @@ impl Site {
         *self.space.lock() = Some(Space {
             available_bytes,
             reserved_bytes,
+            copy_bytes: 1000 * MIB,
         });
+    }
+
+    /// The size of everything in the archive.
+    fn size(&self) -> u64 {
+        let timelines = read::timeline::load_all(&self.repository()).unwrap();
+        timelines.iter().map(|timeline| timeline.bytes()).sum()
+    }
+
+    /// Runs the tasks on a disk that has `spare` bytes beyond the member's reserve. Returns the archive's largest size.
+    fn run_with_spare(&self, member: &Member, spare: u64, rounds: usize) -> u64 {
+        let mut largest = 0;
+        for _ in 0..rounds {
+            self.clock.now.fetch_add(100, Relaxed);
+            for &task in Task::ALL {
+                let size = self.size();
+                largest = largest.max(size);
+                self.set_space(100 * MIB + spare - size, 100 * MIB);
+                drop(member.archiver.step(task));
+            }
+        }
+        largest
     }
 }
 
@@ -191,7 +213,7 @@ impl Site {
 fn a_short_disk_pauses_the_archive_until_there_is_space() {
     let site = Site::new();
     let member = site.fresh("ab");
-    site.set_space(100 * MIB, 0);
+    site.set_space(100 * MIB, 100 * MIB);
     let before = site.files(&member, "log");
     member.write("cd");
     assert!(lacks_space(&member));
@@ -205,9 +227,19 @@ fn a_short_disk_pauses_the_archive_until_there_is_space() {
 }
 
 #[test]
-fn only_a_small_archive_may_use_the_members_reserve() {
+fn not_even_an_empty_archive_uses_the_members_reserve() {
     let site = Site::new();
-    site.set_space(130 * MIB, 1000 * MIB);
+    site.set_space(999 * MIB, 1000 * MIB);
+    let member = site.fresh("a");
+    assert!(lacks_space(&member));
+    member.write("b");
+    assert_eq!(site.files(&member, ""), site.files(&member, "head"));
+}
+
+#[test]
+fn only_a_small_archive_may_use_the_space_for_a_copy() {
+    let site = Site::new();
+    site.set_space(230 * MIB, 100 * MIB);
     let member = site.fresh("ab");
     assert!(!lacks_space(&member));
     // Another member's objects count too.
@@ -215,7 +247,7 @@ fn only_a_small_archive_may_use_the_members_reserve() {
     member.idle(12);
     member.write("c");
     assert!(lacks_space(&member));
-    site.set_space(1001 * MIB, 1000 * MIB);
+    site.set_space(1101 * MIB, 100 * MIB);
     member.idle(2);
     assert_eq!((lacks_space(&member), &*site.latest()), (false, "abc"));
 }
@@ -249,4 +281,34 @@ fn a_paused_member_still_prunes() {
     second.idle(200);
     assert!(lacks_space(&second) && site.files(&first, "").is_empty());
     assert_eq!(site.latest(), "abcd");
+}
+
+#[test]
+fn a_full_archive_resumes_once_its_recovery_points_expire() {
+    // The archive may have 1 MB. That holds a base of 600 kB, but not beside the segments that preceded it.
+    const SPARE: u64 = 5_000_000;
+    for restarts in 0..3 {
+        let mut site = Site::new();
+        site.keep = Duration::from_secs(4);
+        let mut member = site.fresh("a");
+        for _ in 0..6 {
+            member.apply(&"x".repeat(100_000));
+            site.run_with_spare(&member, SPARE, 1);
+        }
+        for _ in 0..restarts {
+            member = site.start(member.copy(), "");
+            member.apply("x");
+            site.run_with_spare(&member, SPARE, 1);
+        }
+        // The oldest point stays for the whole retention period.
+        assert!(site.run_with_spare(&member, SPARE, 25) < SPARE / 5);
+        assert!(lacks_space(&member), "{restarts}");
+        assert_eq!(site.restore(Target::Index(1), None).unwrap(), "a");
+
+        site.run_with_spare(&member, SPARE, 25);
+        member.apply("z");
+        site.run_with_spare(&member, SPARE, 2);
+        assert_eq!(member.restorable(), Some(8 + restarts), "{restarts}");
+        assert!(site.latest().ends_with("xz") && site.size() < SPARE / 5);
+    }
 }

@@ -86,7 +86,7 @@ impl Bases {
 
 fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
     // An export forces a commit, and finding its size can read the whole database.
-    context.check_space(0)?;
+    context.check_space(Kind::Base, 0)?;
     let source = &context.source;
     let Some((position, time, (database, extra))) = context
         .recorder
@@ -97,7 +97,7 @@ fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
     let (size, mut database) = database
         .and_then(|finish| finish())
         .map_err(|error| ArchiveError::Other(format!("failed to export the database: {error}")))?;
-    context.check_space(size)?;
+    context.check_space(Kind::Base, size)?;
     context.health.has_base.store(true, Ordering::Relaxed);
     let state = manifest::encode(&BaseState {
         extra,
@@ -111,7 +111,9 @@ fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
         while database.by_ref().take(READ_BYTES).read_to_end(&mut block)? > 0 {
             context.check_canceled().map_err(io::Error::other)?;
             // The member's files grow meanwhile.
-            context.check_space(remaining).map_err(io::Error::other)?;
+            context
+                .check_space(Kind::Base, remaining)
+                .map_err(io::Error::other)?;
             remaining = remaining.saturating_sub(block.len() as u64);
             digest.update(&block);
             output.write_all(&block)?;

@@ -169,7 +169,7 @@ impl Context {
         }
         // Only a few small heartbeats are kept, and pruning depends on them.
         if name.kind != Kind::Heartbeat {
-            self.check_space(size_hint)?;
+            self.check_space(name.kind, size_hint)?;
         }
         let receipt = upload(&self.repository, &self.timeline, name, size_hint, content)?;
         self.usage.lock().add(receipt.object.bytes);
@@ -183,14 +183,11 @@ impl Context {
     }
 
     /// Fails if `bytes` more in the archive would take space that the member needs.
-    pub(super) fn check_space(&self, bytes: u64) -> Result<()> {
+    pub(super) fn check_space(&self, kind: Kind, bytes: u64) -> Result<()> {
         let Some(space) = self.local.disk.as_ref().and_then(|disk| disk.space()) else {
             return Ok(());
         };
-        let time = (self.monotonic_ms(), self.policy.lag_ms);
-        self.usage
-            .lock()
-            .admit(&self.repository, space, bytes, time)
+        self.usage.lock().admit(self, space, kind, bytes)
     }
 
     pub(super) fn read_back(&self, receipt: &Receipt) -> Result<()> {

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use super::activity::Activity;
 use super::ancestry::predecessors;
 use super::context::Context;
-use crate::error::{ArchiveError, Result};
+use crate::error::{ArchiveError, Pause, Result};
 use crate::format::manifest::Policy;
 use crate::format::name::{Kind, Name};
 use crate::read::history::{History, group};
@@ -16,10 +16,14 @@ use crate::repository::Object;
 /// Old heartbeats stay for a while, because a reader may have listed them.
 const KEPT_HEARTBEATS: usize = 32;
 const MAX_INTERVAL_MS: u64 = 60 * 60 * 1000;
+/// The interval while archiving waits for space, as a multiple of the lag.
+const SHORT_DISK_LAGS: u64 = 4;
 
 #[derive(Debug, Default)]
 pub(super) struct Pruner {
     due_ms: u64,
+    /// When the next pass is due if archiving waits for space.
+    short_due_ms: u64,
     last_base: Option<Name>,
     /// The number of competing histories at the last warning.
     competing: usize,
@@ -39,7 +43,9 @@ impl Pruner {
         // Heartbeats that cannot be deleted now, as in a bucket with a retention lock, expire with the data.
         let result = remove(context, heartbeats.iter().map(Object::path));
         let now_ms = context.monotonic_ms();
-        if let Some(base) = base.filter(|_| now_ms >= self.due_ms || base != self.last_base) {
+        let is_short = context.health.is_paused(Pause::DiskSpace);
+        let is_due = now_ms >= self.due_ms || is_short && now_ms >= self.short_due_ms;
+        if let Some(base) = base.filter(|_| is_due || base != self.last_base) {
             let interval_ms = match self.last_base {
                 // The first pass spares the previous run's timeline, which could still be active.
                 None => context
@@ -49,13 +55,15 @@ impl Pruner {
                 Some(_) => (context.policy.keep_ms / 2).max(context.policy.lag_ms),
             };
             self.due_ms = now_ms + interval_ms.min(MAX_INTERVAL_MS);
+            self.short_due_ms =
+                now_ms.saturating_add(context.policy.lag_ms.saturating_mul(SHORT_DISK_LAGS));
             self.last_base = Some(base);
-            self.prune(context, base)?;
+            self.prune(context, base, is_short)?;
         }
         result
     }
 
-    fn prune(&mut self, context: &Context, verified: Name) -> Result<()> {
+    fn prune(&mut self, context: &Context, verified: Name, is_short: bool) -> Result<()> {
         let timelines = load_all(&context.repository)?;
         self.activity.observe(&timelines, context.monotonic_ms());
         let histories = group(&context.repository, &timelines)?;
@@ -106,7 +114,7 @@ impl Pruner {
             own,
             &competing,
         );
-        let Some(plan) = scope.plan(verified) else {
+        let Some(plan) = scope.plan(verified, is_short) else {
             return Ok(());
         };
         if !scope.preserve_ancestry(context, &plan) {
@@ -140,6 +148,7 @@ impl Pruner {
                 .flat_map(|timeline| timeline.temporary.clone()),
         )?;
         if plan.bytes() > 0 {
+            context.usage.lock().invalidate();
             tracing::info!(
                 bytes = plan.bytes(),
                 timelines = plan.timelines.len(),
@@ -262,7 +271,9 @@ impl<'a> Scope<'a> {
     }
 
     /// Keeps the newest base from before the retention period, or a later one if the size limit requires it.
-    fn plan(&self, verified: Name) -> Option<Plan<'a>> {
+    ///
+    /// If the disk `is_short`, that base stays only as long as a write in the retention period needs it.
+    fn plan(&self, verified: Name, is_short: bool) -> Option<Plan<'a>> {
         let mut bases: Vec<Name> = self
             .own
             .iter()
@@ -288,12 +299,36 @@ impl<'a> Scope<'a> {
             0 => Plan::default(),
             _ => self.before(bases[expired - 1], 0),
         };
+        if is_short {
+            let later = bases[expired..].iter().map(|base| self.before(*base, 0));
+            if let Some(later) = later.take_while(|it| self.has_expired(it)).last() {
+                plan = later;
+            }
+        }
         for base in &bases[expired.saturating_sub(1)..] {
             if total - plan.bytes() > self.policy.max_bytes {
                 plan = self.before(*base, total);
             }
         }
         Some(plan)
+    }
+
+    /// Whether `plan` deletes no write from the retention period that can be restored. Segments need a base for that.
+    fn has_expired(&self, plan: &Plan<'_>) -> bool {
+        let whole = plan.timelines.iter().flat_map(|it| &it.objects);
+        let mut names = whole
+            .chain(plan.objects.iter().copied())
+            .map(|object| object.name)
+            .filter(|name| matches!(name.kind, Kind::Base | Kind::Log));
+        let has_other_base = || {
+            let others = self.history.timelines.iter();
+            others
+                .filter(|it| self.own.iter().all(|own| own.name != it.name))
+                .flat_map(|it| it.of_kind(Kind::Base))
+                .any(|base| base.name.end.index < plan.index)
+        };
+        names.clone().all(|name| name.kind == Kind::Log) && !has_other_base()
+            || names.all(|name| self.now_ms.saturating_sub(name.time_ms) >= self.policy.keep_ms)
     }
 
     /// Plans to delete what precedes `base`. `total_bytes` is nonzero if the archive is over its size limit.

@@ -224,7 +224,7 @@ fn paused_archive(member: &Examined<'_>) -> Option<Finding> {
     } else if is_paused("disk_space") {
         (
             "needs the space",
-            "The archive is on the member's own file system. Move it to another disk, or free space.",
+            "The archive is on the member's own file system. Move it to another disk, free space, or set a lower --quota-backend-bytes. The member's log has the sizes.",
         )
     } else {
         return None;

@@ -4,15 +4,19 @@ use std::path::{Path, PathBuf};
 
 use varve_archive::{SharedDisk, Space};
 use varve_mvcc::Store;
+use varve_state::apply::quota::counted_bytes;
 use varve_vfs::{DynFs, File, FileStat, OpenOptions, available_bytes};
 
+use crate::config::EngineKind;
 use crate::member::core::Core;
 
 const WAL_SEGMENT_BYTES: u64 = 64 << 20;
-/// The segments beyond `--max-wals`: the open one, the preallocated one, and one that awaits the purge.
-const EXTRA_WAL_SEGMENTS: u64 = 3;
-/// The WAL also keeps the entries since the last Raft snapshot, and those that a lagging member needs.
-const MIN_WAL_BYTES: u64 = 1 << 30;
+/// The WAL may need this many segments even if `--max-wals` is lower.
+const MIN_WAL_SEGMENTS: u64 = 5;
+/// The further segments: the open one, the preallocated one, and those that await a snapshot or the purge.
+const EXTRA_WAL_SEGMENTS: u64 = 5;
+/// What stays free even if the database and the WAL have reached their bounds, which they can briefly exceed.
+const MIN_FREE_BYTES: u64 = 2 * WAL_SEGMENT_BYTES;
 /// The difference up to which two readings of the free space count as equal.
 const POOL_TOLERANCE_BYTES: u64 = 1 << 20;
 
@@ -22,9 +26,9 @@ pub(super) struct MemberDisks {
     database_dir: PathBuf,
     wal_dir: PathBuf,
     store: Store,
-    /// The quota, and as much again for a defragmentation or a received snapshot.
-    database_bytes: u64,
-    wal_bytes: u64,
+    engine: EngineKind,
+    quota_bytes: Option<u64>,
+    max_wals: u64,
 }
 
 impl fmt::Debug for MemberDisks {
@@ -36,18 +40,42 @@ impl fmt::Debug for MemberDisks {
 impl MemberDisks {
     pub(super) fn new(core: &Core, archive_dir: &Path) -> Self {
         let (config, (fs, dir)) = (core.config(), core.files());
-        let segments = (config.max_wals as u64).saturating_add(EXTRA_WAL_SEGMENTS);
         Self {
             fs: fs.clone(),
             archive_dir: archive_dir.to_owned(),
             database_dir: dir.snap,
             wal_dir: dir.wal,
             store: core.store().clone(),
-            database_bytes: config.quota_bytes().unwrap_or(u64::MAX).saturating_mul(2),
-            wal_bytes: segments
-                .saturating_mul(WAL_SEGMENT_BYTES)
-                .max(MIN_WAL_BYTES),
+            engine: config.engine.unwrap_or_default(),
+            quota_bytes: config.quota_bytes(),
+            max_wals: config.max_wals as u64,
         }
+    }
+
+    /// The size by which the database can still grow, and that of a copy. Without a quota, it gets room to double.
+    fn database_needs(&self) -> (u64, u64) {
+        let size = counted_bytes(self.engine, self.store.backend().engine().sizes());
+        self.quota_bytes.map_or((size, u64::MAX), |quota| {
+            (quota.saturating_sub(size), quota.max(size))
+        })
+    }
+
+    /// The size by which the WAL can still grow. A file that cannot be measured counts as not written yet.
+    fn wal_needs(&self) -> u64 {
+        let segments = self.max_wals.max(MIN_WAL_SEGMENTS);
+        let bound = segments
+            .saturating_add(EXTRA_WAL_SEGMENTS)
+            .saturating_mul(WAL_SEGMENT_BYTES);
+        // No segment is ever deleted, so the WAL has no bound that it could approach.
+        if self.max_wals == 0 {
+            return bound;
+        }
+        let names = self.fs.read_dir(&self.wal_dir).unwrap_or_default();
+        let files = names
+            .iter()
+            .filter_map(|name| self.fs.metadata(&self.wal_dir.join(name)).ok());
+        let size = files.map(|file| file.len_bytes).sum();
+        bound.saturating_sub(size).max(MIN_FREE_BYTES)
     }
 
     /// The free space at `dir`, if writing to `archive` reduces it.
@@ -73,23 +101,14 @@ impl SharedDisk for MemberDisks {
             .fs
             .open(&self.archive_dir, OpenOptions::read_only())
             .ok()?;
-        let size = self.store.backend().engine().sizes().total_bytes;
-        let needs = [
-            (
-                &self.database_dir,
-                self.database_bytes.saturating_sub(size).max(size),
-            ),
-            (&self.wal_dir, self.wal_bytes),
-        ];
-        let shared = needs.into_iter().filter_map(|(dir, reserved_bytes)| {
-            Some(Space {
-                available_bytes: self.shared_bytes(&*archive, dir)?,
-                reserved_bytes,
-            })
-        });
-        shared.reduce(|first, second| Space {
-            available_bytes: first.available_bytes.min(second.available_bytes),
-            reserved_bytes: first.reserved_bytes.saturating_add(second.reserved_bytes),
+        let database = self.shared_bytes(&*archive, &self.database_dir);
+        let wal = self.shared_bytes(&*archive, &self.wal_dir);
+        let available_bytes = database.into_iter().chain(wal).min()?;
+        let (growth, copy_bytes) = database.map_or((0, 0), |_| self.database_needs());
+        Some(Space {
+            available_bytes,
+            reserved_bytes: growth.saturating_add(wal.map_or(MIN_FREE_BYTES, |_| self.wal_needs())),
+            copy_bytes,
         })
     }
 }

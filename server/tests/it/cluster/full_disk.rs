@@ -120,7 +120,7 @@ fn an_lsm_member_serves_from_its_wal() {
 #[ignore = "needs root, to mount a tmpfs"]
 fn an_archive_on_the_members_disk_pauses_before_that_is_full() {
     require_varve();
-    let (dir, disk) = (scratch(), SmallDisk::mount(320).unwrap());
+    let (dir, disk) = (scratch(), SmallDisk::mount(800).unwrap());
     let place = disk.0.path().join("archive");
     fs::create_dir(&place).unwrap();
     let url = format!("file://{}", place.display());
@@ -137,4 +137,19 @@ fn an_archive_on_the_members_disk_pauses_before_that_is_full() {
     put_verified(&server, "after");
     server.stop();
     utl(&[], &["archive", "verify", "--full", "--from", &url]).unwrap();
+}
+
+#[test]
+#[ignore = "needs root, to mount a tmpfs"]
+fn an_archive_gets_nothing_of_the_space_for_the_quota_and_the_wal() {
+    require_varve();
+    let disk = SmallDisk::mount(2600).unwrap();
+    let place = disk.0.path().join("archive");
+    fs::create_dir(&place).unwrap();
+    let mut member = archived(disk.0.path(), &format!("file://{}", place.display()), &[]);
+    let server = member.start();
+    expect_pause(&server, "disk_space", "a lower --quota-backend-bytes");
+    server.stop();
+    member.flags.push("--quota-backend-bytes=1GiB".to_owned());
+    put_verified(&member.start(), "fits");
 }
