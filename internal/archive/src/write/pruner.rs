@@ -43,7 +43,11 @@ impl Pruner {
         // Heartbeats that cannot be deleted now, as in a bucket with a retention lock, expire with the data.
         let result = remove(context, heartbeats.iter().map(Object::path));
         let now_ms = context.monotonic_ms();
-        let is_short = context.health.is_paused(Pause::DiskSpace);
+        // A base that was admitted in place of expired objects exceeds the limit before any upload is refused.
+        let is_short = context.health.is_paused(Pause::DiskSpace)
+            || context
+                .check_space(Kind::Log, 0)
+                .is_err_and(|error| error.pause().is_some());
         let is_due = now_ms >= self.due_ms || is_short && now_ms >= self.short_due_ms;
         if let Some(base) = base.filter(|_| is_due || base != self.last_base) {
             let interval_ms = match self.last_base {
