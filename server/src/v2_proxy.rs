@@ -155,7 +155,7 @@ fn fetcher(config: &Config) -> Result<Fetcher<http_body_util::Full<bytes::Bytes>
 }
 
 /// The TLS settings for peer URLs. A proxy has no peer listener, so it may have a CA bundle and no certificate.
-fn peer_tls(config: &Config) -> TlsFiles {
+pub(crate) fn peer_tls(config: &Config) -> TlsFiles {
     config.peer_tls.clone().unwrap_or_else(|| TlsFiles {
         trusted_ca: config.peer_trusted_ca.clone(),
         ..config.tls_limits.clone()

@@ -28,6 +28,12 @@ impl fmt::Debug for Keys {
 impl Keys {
     /// Reads a key file, as written by `age-keygen` or [`Keys::generate`].
     pub fn load(path: &Path) -> Result<Self> {
+        if path.to_string_lossy().contains("AGE-SECRET-KEY-") {
+            return Err(ArchiveError::Other(
+                "--archive-key-file contains a secret key; save the key in a file, and give that file's name instead"
+                    .to_owned(),
+            ));
+        }
         let bytes = std::fs::read(path).map_err(ArchiveError::io("read the key file", path))?;
         Self::parse(&decode_text(&bytes)).map_err(|error| {
             ArchiveError::Other(format!("invalid key file {}: {error}", path.display()))

@@ -176,7 +176,6 @@ impl Typed {
             }
         } else if let Some(known) = table.get(name) {
             self.warnings.extend(known.old_name(name));
-            self.warnings.extend(Warning::if_empty(&known.name, &value));
             let flag = format!("--{}=", known.name);
             let before = self.args.iter().rfind(|arg| arg.starts_with(&flag));
             match before {

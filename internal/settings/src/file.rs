@@ -102,7 +102,6 @@ fn configure(
     let mut args = Vec::new();
     let mut without_flag = Vec::new();
     for Setting { key, flag, value } in read.known {
-        warnings.extend(Warning::if_empty(flag, &value));
         let known = table.get(flag);
         if is_unset(flag, &value, known.is_some_and(|known| known.keeps)) {
             continue;
@@ -142,9 +141,6 @@ fn configure(
         given.union(&typed.given),
         &mut warnings,
     )?);
-    let typed_values =
-        (typed.args.iter()).filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
-    warnings.extend(typed_values.filter_map(|(flag, value)| Warning::if_empty(flag, value)));
     args.extend(typed.args.iter().filter(|arg| is_beside(arg)).cloned());
     let mut flags = Flags::read(&args).map_err(|e| wrong(reason(&e)))?;
     // A file may name other listeners without saying what to advertise.

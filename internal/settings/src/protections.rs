@@ -6,6 +6,8 @@
 
 mod names;
 pub mod requests;
+mod values;
+mod words;
 
 use varve_syntax::parse_bool;
 
@@ -19,9 +21,23 @@ use crate::syntax::{Kind, items};
 
 /// Fails on the first request that is not in effect. Call it after the shorthands are expanded.
 pub fn check(flags: &Flags) -> Result<(), ConfigError> {
+    reject_pasted_keys(flags)?;
     let mut requests = flags.requests.iter();
     let dropped = requests.find(|request| !is_in_effect(request, flags));
     dropped.map_or(Ok(()), |request| Err(explain(request, flags)))
+}
+
+/// Any error about a missing file would print the key.
+fn reject_pasted_keys(flags: &Flags) -> Result<(), ConfigError> {
+    let is_key =
+        |value: &str| value.contains("AGE-SECRET-KEY-") || value.contains("PRIVATE KEY-----");
+    let pasted = flags.applied.iter().find(|(_, value)| is_key(value));
+    pasted.map_or(Ok(()), |(name, _)| {
+        Err(ConfigError::Invalid(format!(
+            "{} contains a secret key; save the key in a file, and give that file's name instead",
+            flags.spell(name)
+        )))
+    })
 }
 
 impl Flags {
@@ -75,28 +91,31 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
     let is_tls_13 = flags.applied.get("tls-min-version") == Some("TLS1.3");
     let is_secure = |urls: &str| urls.contains("https:") || urls.contains("unixs:");
     let is_limited = |hosts: &str| !hosts.is_empty() && items(hosts).all(|host| host != "*");
+    let setting = declaration(name);
+    let has_value = || values::satisfies(flags, name, request);
     match name.strip_prefix(side).unwrap_or(name) {
+        _ if request.is_blank() => false,
+        // Installers have similar names for the key that encrypts Kubernetes' Secrets.
+        "archive-key-file" if !request.is_exact() && !flags.is_on("archive") => true,
         "auto-tls" => flags.is_on(name) || side_has("cert-file"),
         "cert-file" | "key-file" => flags.is_on(name),
         // A CA bundle requires certificates too.
         "client-cert-auth" => flags.is_on(name) || side_has("trusted-ca-file"),
         // Start scripts use this name for the directory of the files that they pass with etcd's flags.
-        "certs-dir" => {
+        "certs-dir" if !flags.is_on(name) => {
             let covers_peers =
                 flags.is_on("peer-trusted-ca-file") || !flags.is_on("listen-peer-urls");
-            flags.is_on(name) || flags.is_on("trusted-ca-file") && covers_peers
+            flags.is_on("trusted-ca-file") && covers_peers
         }
-        "cipher-suites" => flags.is_on(name) || is_tls_13 || !has_tls,
+        "cipher-suites" => has_value() || is_tls_13 || !has_tls,
         "tls-min-version" => !asked.ends_with('3') || is_tls_13 || !has_tls,
         "config-file" => flags.from_file,
-        "discovery-cacert" | "discovery-cert" => {
-            flags.is_on(name) || !flags.is_on("discovery-endpoints")
-        }
-        "host-whitelist" => !is_limited(asked) || is_limited(applied),
+        "discovery-cacert" | "discovery-cert" => has_value() || !flags.is_on("discovery-endpoints"),
+        "host-whitelist" => !is_limited(asked) || has_value(),
         "listen-client-urls" | "listen-peer-urls" => !is_secure(asked) || is_secure(applied),
-        _ if declaration(name).is_some_and(|setting| setting.default == Some(asked)) => true,
-        // The CA and the host name from `--certs-dir` do not stand in for others.
-        _ => flags.is_on(name) && (!flags.implied.contains(name) || asked == applied),
+        // Templates for etcd repeat its defaults.
+        _ if setting.is_some_and(|it| !it.is_varve_only && it.default == Some(asked)) => true,
+        _ => has_value(),
     }
 }
 
@@ -123,6 +142,11 @@ fn explain(request: &Request, flags: &Flags) -> ConfigError {
             "remove the key",
         ),
     };
+    if request.is_blank() {
+        return ConfigError::Invalid(format!(
+            "{source} is empty. To enforce it, give it a value. To run without it, {waive}"
+        ));
+    }
     refusal(&source, cause, &enforce, waive)
 }
 
@@ -153,6 +177,14 @@ fn diagnose(source: &Source, setting: &Declaration, flags: &Flags) -> (&'static 
         Source::Key(_) => ("it is misspelled or misplaced", enforce),
         Source::Variable(given) if *given != variable || !setting.has_flag => {
             ("no setting has that variable", enforce)
+        }
+        Source::Flag(_) | Source::Variable(_)
+            if flags.is_on(name) && !flags.implied.contains(name) =>
+        {
+            (
+                "the configuration file overrides it with another value",
+                format!("{enforce} to the same value"),
+            )
         }
         Source::Variable(_) if name == "certs-dir" && !flags.is_on("advertise-host") => (
             "ETCD_ADVERTISE_HOST is not set",

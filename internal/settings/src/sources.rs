@@ -38,10 +38,14 @@ pub fn read(args: &[String], environment: &Environment) -> Result<Request, Confi
         return Ok(Request::Run(Box::new(flags), warnings));
     }
     let (mut all, inherited) = variables::read(&environment.variables, &mut typed)?;
-    all.append(&mut typed.args);
+    all.extend_from_slice(&typed.args);
     let mut flags = Flags::read(&all).map_err(usage)?;
     flags.inherited = inherited;
     flags.requests = requests::of_variables(&environment.variables);
+    let of_flags = requests::of_flags(&typed.args).into_iter();
+    flags
+        .requests
+        .extend(of_flags.filter(crate::request::Request::is_blank));
     flags
         .requests
         .retain(|request| !request.is_set_by(typed.given.iter()));

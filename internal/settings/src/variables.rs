@@ -54,7 +54,6 @@ pub(super) fn read(
                 flag: flag.to_owned(),
             });
         }
-        typed.warnings.extend(Warning::if_empty(flag, value));
         if value.is_empty() {
             continue;
         }

@@ -36,12 +36,6 @@ pub enum Warning {
 }
 
 impl Warning {
-    /// An empty value counts as unset. For `join`, it is usually a template whose list of members came out empty.
-    pub(crate) fn if_empty(flag: &str, value: &str) -> Option<Self> {
-        let text = "ignoring an empty --join: without that flag, a member with an empty data directory may create a new cluster";
-        (flag == "join" && value.trim().is_empty()).then(|| Self::Unwise(text.to_owned()))
-    }
-
     /// A warning about a stale or unusable setting that is ignored. For one that is already set, use `Flags::ignore`.
     pub(crate) fn skipped(setting: &str, reason: &str) -> Self {
         Self::Unwise(format!("ignoring {setting}: {reason}"))

@@ -11,6 +11,7 @@ use crate::config::{Config, Environment, Parsed, Run};
 use peers::Topology;
 use report::Report;
 
+mod archive;
 mod certificates;
 mod configuration;
 mod connect;
@@ -156,6 +157,9 @@ fn check(run: Run, args: &Args, report: &mut Report) {
     configuration::check(&config, &warnings, report.section("configuration"));
     permissions::check(&config, report.section("permissions"));
     let is_member = !config.is_proxy();
+    if is_member {
+        archive::check(&config, report.section("archive"));
+    }
     let is_joining = is_member && joining::applies(&config);
     let stored = if is_joining {
         report.section("data").note(format!(

@@ -97,7 +97,13 @@ pub(crate) fn build(
     }
     listening.check(&tls)?;
     let is_proxy = http_proxy.applies(&data_dir, wal_dir.as_deref());
-    enforcement::check(&flags, &listening, is_proxy, warnings)?;
+    enforcement::check(
+        &flags,
+        &listening,
+        (&client_urls, &peer_urls),
+        is_proxy,
+        warnings,
+    )?;
     check_advertised("--initial-advertise-peer-urls", &peer_urls)?;
     check_advertised("--advertise-client-urls", &client_urls)?;
     if listen_given && !advertise_given && !may_be_proxy {

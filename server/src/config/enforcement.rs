@@ -1,6 +1,9 @@
-//! Checks that a listener enforces each TLS setting.
+//! Checks that a listener or an outgoing connection uses each TLS setting.
 //!
 //! A plaintext URL beside a TLS one is the operator's choice, and is how a running cluster moves to TLS.
+//! A local plaintext URL may be behind a TLS proxy, in which case the member needs its certificate and CA only to dial.
+
+use std::net::IpAddr;
 
 use varve_settings::flags::Flags;
 use varve_settings::protections::refusal;
@@ -55,6 +58,39 @@ fn has_tls(urls: &[Url]) -> bool {
     urls.iter().any(Url::is_secure)
 }
 
+fn is_local(url: &Url) -> bool {
+    let address = url.host().parse::<IpAddr>();
+    url.is_unix() || url.host() == "localhost" || address.is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Where one side's TLS files are used.
+struct Uses<'u> {
+    urls: &'u [Url],
+    /// An `https` metrics URL, which checks certificates as a client URL does.
+    has_metrics: bool,
+    /// Whether the cluster's members are reached over TLS.
+    dials: bool,
+}
+
+impl Uses<'_> {
+    /// The first URL that other hosts can reach.
+    fn exposed(&self) -> Option<&Url> {
+        self.urls.iter().find(|url| !is_local(url))
+    }
+
+    fn checks_certificates(&self) -> bool {
+        has_tls(self.urls) || self.has_metrics && self.exposed().is_none()
+    }
+
+    fn dials_from_behind_proxy(&self) -> bool {
+        self.dials && self.exposed().is_none()
+    }
+
+    fn needs_certificate(&self) -> bool {
+        has_tls(self.urls) || self.has_metrics || self.dials_from_behind_proxy()
+    }
+}
+
 /// Whether the operator has set it, and not `--certs-dir`.
 fn is_given(flags: &Flags, name: &str) -> bool {
     flags.is_on(name) && !flags.implied.contains(name)
@@ -64,6 +100,7 @@ fn is_given(flags: &Flags, name: &str) -> bool {
 pub(super) fn check(
     flags: &Flags,
     listening: &Listening<'_>,
+    (advertised_client, advertised_peer): (&[Url], &[Url]),
     is_proxy: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), ConfigError> {
@@ -79,14 +116,32 @@ pub(super) fn check(
         if only_dials {
             return Ok(());
         }
-        return CLIENTS.check_authentication(flags, listening.client, warnings);
+        let uses = Uses {
+            urls: listening.client,
+            has_metrics: false,
+            dials: false,
+        };
+        return CLIENTS.check_authentication(flags, &uses, warnings);
     }
-    CLIENTS.check_authentication(flags, &client, warnings)?;
-    PEERS.check_authentication(flags, listening.peer, warnings)?;
-    CLIENTS.check_encryption(flags, has_tls(&client) || has_tls(listening.metrics))?;
-    PEERS.check_encryption(flags, has_tls(listening.peer))?;
-    if flags.is_on(CERTS_DIR) && !has_tls(&client) && !has_tls(listening.peer) {
-        return Err(CLIENTS.without_listener(flags, CERTS_DIR, "remove it"));
+    let clients = Uses {
+        urls: &client,
+        has_metrics: has_tls(listening.metrics),
+        dials: has_tls(advertised_client) || flags.join.as_deref().is_some_and(has_tls),
+    };
+    let members = flags.initial_cluster.as_deref().unwrap_or_default();
+    let peers = Uses {
+        urls: listening.peer,
+        has_metrics: false,
+        dials: has_tls(advertised_peer)
+            || members.contains("=https:")
+            || members.contains("=unixs:"),
+    };
+    CLIENTS.check_authentication(flags, &clients, warnings)?;
+    PEERS.check_authentication(flags, &peers, warnings)?;
+    CLIENTS.check_encryption(flags, &clients)?;
+    PEERS.check_encryption(flags, &peers)?;
+    if flags.is_on(CERTS_DIR) && !clients.needs_certificate() && !peers.needs_certificate() {
+        return Err(CLIENTS.without_listener(flags, &clients, CERTS_DIR, "remove it"));
     }
     Ok(())
 }
@@ -108,7 +163,7 @@ impl Side {
     fn check_authentication(
         &self,
         flags: &Flags,
-        urls: &[Url],
+        uses: &Uses<'_>,
         warnings: &mut Vec<Warning>,
     ) -> Result<(), ConfigError> {
         let Some(name) = self.restriction(flags) else {
@@ -121,8 +176,11 @@ impl Side {
             CERTS_DIR => format!("set {auth} to false"),
             _ => "remove it".to_owned(),
         };
-        if !has_tls(urls) {
-            return Err(self.without_listener(flags, name, &waive));
+        if !uses.checks_certificates() {
+            if name == self.ca && flags.is_on(self.cert) && uses.dials_from_behind_proxy() {
+                return Ok(());
+            }
+            return Err(self.without_listener(flags, uses, name, &waive));
         }
         if !flags.is_on(self.cert) {
             let cause = format!("{auto} accepts {who} without a certificate");
@@ -141,26 +199,39 @@ impl Side {
             let enforce = format!("set {ca} to the CA of your {who}");
             return Err(refusal(&setting, &cause, &enforce, &waive));
         }
-        for url in urls.iter().filter(|url| !url.is_secure()) {
+        for url in uses.urls.iter().filter(|url| !url.is_secure()) {
             let text = format!("{url} has no TLS, so it accepts {who} without a certificate");
             warnings.push(Warning::Unwise(text));
         }
         Ok(())
     }
 
-    fn check_encryption(&self, flags: &Flags, is_used: bool) -> Result<(), ConfigError> {
+    fn check_encryption(&self, flags: &Flags, uses: &Uses<'_>) -> Result<(), ConfigError> {
         let mut names = [self.cert, self.auto].into_iter();
         match names.find(|name| is_given(flags, name)) {
-            Some(name) if !is_used => {
+            Some(name) if !uses.needs_certificate() => {
                 let waive = format!("remove the TLS settings for {}", self.who);
-                Err(self.without_listener(flags, name, &waive))
+                Err(self.without_listener(flags, uses, name, &waive))
             }
             _ => Ok(()),
         }
     }
 
-    fn without_listener(&self, flags: &Flags, name: &str, waive: &str) -> ConfigError {
+    fn without_listener(
+        &self,
+        flags: &Flags,
+        uses: &Uses<'_>,
+        name: &str,
+        waive: &str,
+    ) -> ConfigError {
         let cause = format!("{} has no https URL", flags.spell(self.listen));
+        if let Some(url) = uses.exposed().filter(|_| uses.dials || uses.has_metrics) {
+            return ConfigError::Invalid(format!(
+                "{} would not protect {url}, which other hosts can reach, because {cause}. To enforce it, listen on one, \
+                 or only on a loopback address. To run without it, {waive}",
+                flags.spell(name)
+            ));
+        }
         let enforce = "listen on one, and advertise it";
         refusal(&flags.spell(name), &cause, enforce, waive)
     }

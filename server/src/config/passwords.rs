@@ -1,4 +1,4 @@
-//! Keeps the credentials in a URL out of the messages about it.
+//! Keeps archive keys and the credentials in a URL out of the messages about it.
 use varve_client::mask_credentials;
 use varve_settings::{ConfigError, Warning};
 
@@ -19,6 +19,7 @@ pub(super) fn mask_warning(warning: Warning) -> Warning {
 
 /// Masks the credentials in each word of a message.
 pub(crate) fn mask_message(message: &str) -> String {
+    let message = mask_archive_keys(message);
     let words = message.split_inclusive(char::is_whitespace);
     let masked: String = words.clone().map(mask_credentials).collect();
     // A comma in a password splits a list, and the message then also quotes an item that ends before the `@`.
@@ -31,4 +32,13 @@ pub(crate) fn mask_message(message: &str) -> String {
         .fold(masked, |masked, secret| {
             masked.replace(&format!(":{secret}"), ":xxxxx")
         })
+}
+
+fn mask_archive_keys(message: &str) -> String {
+    let mut parts = message.split("AGE-SECRET-KEY-");
+    let start = parts.next().unwrap_or_default().to_owned();
+    parts.fold(start, |masked, part| {
+        let rest = part.trim_start_matches(|c: char| c.is_ascii_alphanumeric() || c == '-');
+        masked + "AGE-SECRET-KEY-xxxxx" + rest
+    })
 }

@@ -454,20 +454,3 @@ fn only_one_deprecation_stage_skips_the_v2_check() {
     assert!(!skips("write-only").unwrap());
     assert!(skips("skip").is_err());
 }
-
-#[test]
-fn an_empty_join_gets_a_warning_from_every_source() {
-    let warns = |args: &[&str], variables: &[(&str, &str)]| {
-        let run = parse_with(args, &env(variables)).unwrap();
-        (run.warnings.iter()).any(|it| it.to_string().contains("empty --join"))
-    };
-    assert!(!warns(&[], &[]) && !warns(&["--join=http://127.0.0.1:1"], &[]));
-    assert!(warns(&["--join="], &[]) && warns(&[], &[("ETCD_JOIN", "")]));
-    let file = tempfile::NamedTempFile::new().unwrap();
-    let flag = format!("--config-file={}", file.path().display());
-    assert!(warns(&[&flag, "--join="], &[]) && warns(&[&flag], &[("ETCD_JOIN", "")]));
-    for text in ["join:", "join: ''"] {
-        std::fs::write(&file, text).unwrap();
-        assert!(warns(&[&flag], &[]), "{text}");
-    }
-}

@@ -258,7 +258,7 @@ fn openssl_accepts_the_certificates_and_can_provide_the_ca() {
         fs::copy(pki.path("ca.crt"), pki.path("old.pem")).unwrap();
         let serial = openssl("x509 -in a.crt -noout -serial").unwrap();
         pki.certs("renew . a ca");
-        assert_ne!(openssl("x509 -in a.crt -noout -serial").unwrap(), serial);
+        assert_eq!(openssl("x509 -in a.crt -noout -serial").unwrap(), serial);
         for ca in ["old.pem", "ca.crt"] {
             let verify =
                 |rest| openssl(&format!("verify -x509_strict -CAfile {ca} -purpose {rest}"));
@@ -526,4 +526,20 @@ fn new_keys_use_the_curve_that_every_etcd_handles_quickly() {
         let key = KeyPair::from_pem(&pki.read(file)).unwrap();
         assert_eq!(key.algorithm(), &rcgen::PKCS_ECDSA_P256_SHA256, "{file}");
     }
+}
+
+#[test]
+fn a_renewal_keeps_the_serial_number_that_a_crl_lists() {
+    let pki = Pki::new();
+    pki.certs("create . --client alice");
+    let serial = || {
+        let blocks = varve_tls::PemBlock::decode_all(pki.read("alice.crt").as_bytes());
+        // The serial number follows two headers of 4 bytes and the version, which has 5.
+        let field = &blocks[0].der()[13..];
+        assert_eq!(field[0], 2, "not an INTEGER");
+        field[2..][..usize::from(field[1])].to_vec()
+    };
+    let before = serial();
+    pki.certs("renew . --days 500");
+    assert_eq!((serial(), pki.days_left("alice.crt")), (before, 500));
 }

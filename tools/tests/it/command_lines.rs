@@ -162,6 +162,19 @@ fn a_misspelled_tls_variable_does_not_select_plaintext() {
             "refused\n",
         ),
         (
+            "export VARVECTL_CACERT=ca; ctl put k v 2>&1 | tail -1",
+            "Error: VARVECTL_CACERT would have no effect on TLS; rename it to ETCDCTL_CACERT, or unset it\n",
+        ),
+        (
+            "export VARVECTL_CERTS_DIR=tls; ctl put k v || echo refused",
+            "refused\n",
+        ),
+        (
+            "export ETCDCTL_TRUSTED_CA_FILE=ca; ctl put k v || echo refused",
+            "refused\n",
+        ),
+        ("export VARVECTL_CA_SERVICE_HOST=a; ctl put k v", "OK\n"),
+        (
             "export ETCDCTL_CA_FILE=ca; ctl put k v --insecure-transport",
             "OK\n",
         ),

@@ -22,6 +22,13 @@ pub(super) struct KeyCheck {
     has_own_data: bool,
 }
 
+impl Repository {
+    /// Fails with [`ArchiveError::Paused`] if a writer with these keys would pause. It only reads.
+    pub fn check_encryption(&self) -> Result<()> {
+        KeyCheck::default().recheck(self, "")
+    }
+}
+
 impl KeyCheck {
     /// Checks the directories that are new or were undecided. `own` is this member's timeline.
     pub(super) fn recheck(&mut self, repository: &Repository, own: &str) -> Result<()> {

@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
+use super::words;
 use crate::declare::Declaration;
-use crate::flags::DECLARATIONS;
+use crate::flags::{DECLARATIONS, declaration};
 use crate::spelling::{letters, typos};
 
 const CLIENT_BLOCK: &str = "clienttransportsecurity";
@@ -49,12 +50,25 @@ fn normalize(name: &str) -> String {
         .replace(PEER_BLOCK, "peer")
 }
 
-/// The setting whose name is closest to `name`, unless none is close.
+/// The setting that `name` is meant for. Words come before typos, because `PEER_CA_CERT_FILE` is not `PEER_CERT_FILE`.
 pub(super) fn closest(name: &str, is_for_peers: bool) -> Option<&'static Declaration> {
+    let by_words = words::meaning(name, is_for_peers).and_then(declaration);
+    by_words.or_else(|| by_spelling(name, is_for_peers))
+}
+
+/// Removes the `ETCD_` or `VARVE_` of a variable, even if it has a typo.
+pub(super) fn strip_prefix(name: &str) -> Option<&str> {
+    let (prefix, rest) = name.split_once(['_', '-'])?;
+    let prefix = letters(prefix);
+    (prefix == "varve" || typos(&prefix, "etcd").is_some()).then_some(rest)
+}
+
+/// The setting whose name is closest to `name`, unless none is close.
+fn by_spelling(name: &str, is_for_peers: bool) -> Option<&'static Declaration> {
     let mut name = normalize(name);
     if is_for_peers
         && !name.starts_with("peer")
-        && let Some(setting) = closest(&format!("peer{name}"), false)
+        && let Some(setting) = by_spelling(&format!("peer{name}"), false)
     {
         return Some(setting);
     }

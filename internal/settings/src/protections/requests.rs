@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::names;
 use crate::flags::declaration;
 use crate::request::{Request, Source, Subject};
-use crate::spelling::{letters, typos};
+use crate::spelling::letters;
 use crate::variables;
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
@@ -23,11 +23,7 @@ pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
 
 pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
     let request = |(name, value): &(String, String)| {
-        let (prefix, rest) = name.split_once('_')?;
-        let prefix = letters(prefix);
-        if prefix != "varve" && typos(&prefix, "etcd").is_none() {
-            return None;
-        }
+        let rest = names::strip_prefix(name)?;
         // Kubernetes defines these for a Service named etcd-archive.
         let is_service_link = rest.contains("_PORT") || rest.contains("_SERVICE_");
         let subject = match names::closest(rest, false) {
@@ -50,6 +46,7 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
             requests.extend(Request::new(Source::Key(path.clone()), subject, value));
         };
         let (blocks, key) = path.rsplit_once('.').unwrap_or(("", path));
+        let key = names::strip_prefix(key).unwrap_or(key);
         let is_for_peers = blocks.split('.').any(names::is_peer_block);
         let exact = names::of_key(path);
         match exact.or_else(|| names::closest(key, is_for_peers)) {

@@ -188,10 +188,7 @@ impl Start {
         if !self.trusted_ca_file.is_empty() && self.cert_file.is_empty() {
             return Err("--trusted-ca-file requires --cert-file and --key-file".to_owned());
         }
-        if !self.client_crl_file.is_empty()
-            && self.trusted_ca_file.is_empty()
-            && !self.has_stray_crl()
-        {
+        if !self.client_crl_file.is_empty() && self.trusted_ca_file.is_empty() {
             let cause = "without --trusted-ca-file, clients are not asked for a certificate";
             let enforce = "set --trusted-ca-file, --cert-file and --key-file";
             return Err(refusal("--client-crl-file", cause, enforce, "remove it").to_string());
@@ -209,11 +206,6 @@ impl Start {
         Ok(())
     }
 
-    /// etcd's test suite passes a CRL along with `--cacert`, also to a proxy that has no server certificate.
-    fn has_stray_crl(&self) -> bool {
-        !self.cacert.is_empty() && self.cert_file.is_empty()
-    }
-
     /// The listeners as those of a server with these flags, so that both read and check them alike.
     pub(super) fn listening(&self) -> Result<Config, String> {
         let is_secure = self.auto_tls || !self.cert_file.is_empty() || !self.key_file.is_empty();
@@ -228,11 +220,6 @@ impl Start {
             let waive = "use HOST:PORT or unix://PATH";
             return Err(refusal("TLS in --listen-addr", cause, enforce, waive).to_string());
         }
-        let crl = if self.has_stray_crl() {
-            String::new()
-        } else {
-            self.client_crl_file.clone()
-        };
         let scheme = if is_secure { "https" } else { "http" };
         let listen = match self.listen_addr.split_once("://") {
             Some((_, path)) => format!("{}://{path}", if is_secure { "unixs" } else { "unix" }),
@@ -258,7 +245,7 @@ impl Start {
             ("cert-file", &self.cert_file),
             ("key-file", &self.key_file),
             ("trusted-ca-file", &self.trusted_ca_file),
-            ("client-crl-file", &crl),
+            ("client-crl-file", &self.client_crl_file),
             ("cipher-suites", &self.listen_cipher_suites.join(",")),
             ("tls-min-version", &self.tls_min_version),
             ("tls-max-version", &self.tls_max_version),

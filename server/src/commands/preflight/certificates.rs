@@ -28,6 +28,13 @@ pub(super) async fn check(config: &Config, topology: &Topology, report: &mut Rep
             Err(error) => report.error(error),
         }
     }
+    // A proxy uses the peers' CA even without a certificate.
+    if config.is_proxy()
+        && config.peer_tls.is_none()
+        && let Err(error) = crate::v2_proxy::peer_tls(config).client()
+    {
+        report.error(error);
+    }
     for (side, files) in generated(config) {
         if is_reusable(&files) && load(&files, report) {
             report.ok(format!("the generated {side} certificate would be reused"));

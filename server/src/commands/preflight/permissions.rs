@@ -37,6 +37,13 @@ pub(super) fn check(config: &Config, report: &mut Report) {
     }
     let sockets = listen_urls(config).filter(|url| is_unix(url));
     paths.extend(sockets.map(|url| parent_dir(Path::new(url.address()))));
+    paths.extend(
+        config
+            .limits
+            .audit_log
+            .clone()
+            .filter(|path| path.is_file() || !path.exists()),
+    );
     for output in &config.log_outputs {
         if let LogOutput::File(path) = output {
             paths.push(path.clone());

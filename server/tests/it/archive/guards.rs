@@ -58,7 +58,17 @@ fn a_restart_with_another_key_or_none_pauses_the_archive() {
     let server = start(Some(&right));
     put_verified(&server, "k");
     server.stop();
+    let preflight = |flag: Option<&String>| {
+        let output = Command::new(env!("CARGO_BIN_EXE_varve"))
+            .args(["preflight", "--offline", "--archive", &url])
+            .args(flag)
+            .current_dir(dir.path())
+            .output();
+        String::from_utf8(output.unwrap().stdout).unwrap()
+    };
+    assert!(preflight(Some(&right)).contains("no encrypted data in"));
     for flag in [None, Some(&wrong)] {
+        assert!(preflight(flag).contains("would pause archiving"));
         let server = start(flag);
         block_on(async { Client::connect(&server).await.put("k", "classified").await });
         expect_pause(&server, "encryption", "lacks the archive's key");

@@ -47,11 +47,7 @@ fn a_refusal_names_the_setting_as_it_was_written() {
                 "set --peer-trusted-ca-file",
             ],
         ),
-        // These leave the default gRPC listener open.
-        (
-            format!("{CERT} --trusted-ca-file=ca --listen-metrics-urls=https://127.0.0.1:3"),
-            ["--trusted-ca-file", "no https"],
-        ),
+        // This leaves the default gRPC listener open.
         (
             format!("{CERT} --trusted-ca-file=ca --listen-client-http-urls=https://127.0.0.1:3"),
             ["--trusted-ca-file", "no https"],
@@ -145,6 +141,8 @@ fn every_way_to_start_refuses() {
     for words in [
         "--client-crl-file=crl --auto-tls",
         "--client-crl-file=crl --cacert=ca --cert-file=c --key-file=k",
+        "--client-crl-file=crl --cacert=ca",
+        "--client-crl-file=crl --cacert=ca --auto-tls",
         "--listen-addr=unixs://socket",
     ] {
         // Without the refusal, the proxy would fail on this address instead of listening.
@@ -154,5 +152,71 @@ fn every_way_to_start_refuses() {
             1,
             "would have no effect",
         );
+    }
+}
+
+#[test]
+fn a_local_plaintext_listener_may_have_files_for_dialing_or_metrics() {
+    let peer = format!(
+        "{PEER_CERT} --peer-trusted-ca-file=ca --initial-advertise-peer-urls=https://10.0.0.1:2"
+    );
+    let client = format!("{CERT} --trusted-ca-file=ca --advertise-client-urls=https://10.0.0.1:1");
+    let metrics = format!(
+        "{CERT} --trusted-ca-file=ca --client-cert-auth --listen-metrics-urls=https://0.0.0.0:3 \
+         --advertise-client-urls=http://localhost:1"
+    );
+    for (words, side) in [(&peer, "peer"), (&client, "client"), (&metrics, "client")] {
+        let listen = format!("{words} --listen-{side}-urls");
+        for url in [
+            "http://127.0.0.1:4",
+            "http://[::1]:4",
+            "http://localhost:4",
+            "unix://socket:0",
+        ] {
+            accepted(&format!("{listen}={url}"), "");
+        }
+        for urls in ["http://0.0.0.0:4", "http://127.0.0.1:5,http://0.0.0.0:4"] {
+            refused(
+                &format!("{listen}={urls}"),
+                "",
+                &["would not protect http://0.0.0.0:4"],
+            );
+        }
+    }
+    for (words, flag) in [
+        (&peer, "--peer-client-cert-auth=true"),
+        (&peer, "--peer-crl-file=crl"),
+        (&peer, "--peer-cert-allowed-cn=a"),
+        (&client, "--client-cert-auth=true"),
+    ] {
+        let name = flag.split_once('=').unwrap().0;
+        refused(
+            &format!("{words} {flag}"),
+            "",
+            &[&format!("{name} would have no effect")],
+        );
+    }
+}
+
+#[test]
+fn preflight_loads_the_files_that_a_start_loads() {
+    let dir = scratch();
+    std::fs::write(dir.path().join("junk"), "junk").unwrap();
+    for (words, error) in [
+        (
+            "--archive=file:///a --archive-key-file=missing",
+            "failed to read the key file missing",
+        ),
+        (
+            "--archive=file:///a --archive-key-file=junk",
+            "invalid key file junk",
+        ),
+        ("--proxy=on --peer-trusted-ca-file=missing-ca", "missing-ca"),
+    ] {
+        let mut preflight =
+            Settings::new(words, "").command(dir.path(), &["preflight", "--offline"]);
+        let report = expect(&mut preflight, 1, error);
+        let is_error = |line: &str| line.starts_with("error") && line.contains(error);
+        assert!(report.lines().any(is_error), "{report}");
     }
 }

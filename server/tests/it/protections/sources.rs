@@ -38,11 +38,8 @@ fn a_key_that_has_no_effect_is_refused() {
             ],
         ),
         (
-            "  require-certs: true",
-            [
-                "peer-transport-security.require-certs",
-                "no setting has that name",
-            ],
+            "  strict: true",
+            ["peer-transport-security.strict", "no setting has that name"],
         ),
         (
             "  crl-file: crl",
@@ -52,7 +49,10 @@ fn a_key_that_has_no_effect_is_refused() {
             "per-transport-security: {trusted_ca_file: ca}",
             ["trusted_ca_file", "block peer-"],
         ),
-        ("tls: {ca: ca}", ["tls.ca", "no setting has that name"]),
+        (
+            "tls: {mode: strict}",
+            ["tls.mode", "no setting has that name"],
+        ),
         (
             "etcd: {certsDir: tls}",
             ["etcd.certsDir", "the top-level key certs-dir"],
@@ -105,7 +105,6 @@ fn a_flag_or_variable_that_has_no_effect_is_refused() {
             &[words.split_once('=').unwrap().0, part],
         );
     }
-    refused(ARCHIVE, "archive: ''", &["ETCD_ARCHIVE would"]);
     refused(
         "--listen-client-urls=https://127.0.0.1:1",
         "name: a",
@@ -175,7 +174,7 @@ fn redundant_and_unrelated_settings_need_no_change() {
         "client-cert-auth: no",
     );
     accepted(
-        "--serve-as-learner=false --archive=",
+        "--serve-as-learner=false --archive=file:///b",
         "serve-as-learner: true\narchive: file:///a",
     );
     accepted(
@@ -190,6 +189,196 @@ fn redundant_and_unrelated_settings_need_no_change() {
     accepted(
         &format!("{ARCHIVE} ETCD_ARCHIVE_SERVICE_HOST=10.0.0.1 ETCD_ARCHIVE_PORT=tcp://10.0.0.1:1"),
         "",
+    );
+}
+
+#[test]
+fn an_empty_protection_is_refused_only_if_it_is_varves_own() {
+    for name in [
+        "archive",
+        "archive-key-file",
+        "audit-log",
+        "certs-dir",
+        "join",
+        "limits-file",
+    ] {
+        let variable = format!("ETCD_{}", name.to_uppercase().replace('-', "_"));
+        for file in ["", "name: a"] {
+            refused(
+                &format!("{variable}="),
+                file,
+                &[&format!("{variable} is empty")],
+            );
+            refused(
+                &format!("--{name}= {variable}=other"),
+                file,
+                &[&format!("--{name} is empty")],
+            );
+        }
+        for value in ["", "''"] {
+            refused(
+                "",
+                &format!("{name}: {value}"),
+                &[&format!("the key {name} in"), "is empty"],
+            );
+        }
+    }
+    accepted("ETCD_ARCHIVE= --archive=file:///a", "");
+    accepted(
+        "ETCD_CERT_FILE= ETCD_TRUSTED_CA_FILE= ETCD_CERT_DIR= --peer-cert-allowed-cn= --config-file=",
+        "",
+    );
+    accepted(
+        "",
+        "client-transport-security: {cert-file: , trusted-ca-file: ''}\ncipher-suites: []",
+    );
+}
+
+#[test]
+fn differing_values_of_a_protection_conflict() {
+    let mtls = format!("{}  trusted-ca-file: ca\n", client_mtls());
+    let archive = "archive: file:///a\n";
+    for (same, other, keys) in [
+        (
+            "--peer-cert-allowed-cn=root,b,a",
+            "--peer-cert-allowed-cn=a",
+            "  allowed-cn: [a, root]",
+        ),
+        (
+            "--peer-trusted-ca-file=ca",
+            "--peer-trusted-ca-file=peers",
+            "",
+        ),
+        (
+            "ETCD_AUTH_TOKEN=simple",
+            "ETCD_AUTH_TOKEN=jwt,priv-key=k,sign-method=RS256",
+            "auth-token: simple",
+        ),
+        (
+            "ETCD_AUTH_TOKEN_TTL=90",
+            "ETCD_AUTH_TOKEN_TTL=30",
+            "auth-token-ttl: 60",
+        ),
+        (
+            "ETCD_BCRYPT_COST=11",
+            "ETCD_BCRYPT_COST=14",
+            "bcrypt-cost: 12",
+        ),
+        (
+            "ETCD_HOST_WHITELIST=b,a",
+            "ETCD_HOST_WHITELIST=a",
+            "host-whitelist: a,b",
+        ),
+        ("ETCD_ARCHIVE=file:///a/", "ETCD_ARCHIVE=file:///b", ""),
+        (
+            "ETCD_ARCHIVE_KEEP=24h",
+            "ETCD_ARCHIVE_KEEP=7d",
+            "archive-keep: 1d",
+        ),
+        (
+            "ETCD_PREFIX_QUOTA=/a=1024",
+            "ETCD_PREFIX_QUOTA=/b=1024",
+            "prefix-quota: /a=1KiB",
+        ),
+    ] {
+        let file = format!("{archive}{mtls}{keys}");
+        accepted(same, &file);
+        refused(
+            other,
+            &file,
+            &[other.split_once('=').unwrap().0, "with another value"],
+        );
+    }
+    for first in ["30d", "7d"] {
+        let file = format!("{archive}archive-keep: {first}\narchive-keep: 1h");
+        refused(
+            "",
+            &file,
+            &["the key archive-keep in", "only the last copy"],
+        );
+    }
+}
+
+#[test]
+fn a_protection_is_recognized_by_its_words() {
+    for (name, key) in [
+        (
+            "TRUSTED_CA_CERT_FILE",
+            "trusted-ca-file in the block client",
+        ),
+        ("TRUSTED_CA_PATH", "trusted-ca-file in the block client"),
+        ("CLIENT_CA_CERT_FILE", "trusted-ca-file in the block client"),
+        ("PEER_CA_CERT_FILE", "trusted-ca-file in the block peer"),
+        ("CLIENT_CERT_AUTH", "client-cert-auth in the block client"),
+        (
+            "CLIENT_CERT_AUTHENTICATION",
+            "client-cert-auth in the block client",
+        ),
+        (
+            "PEER_CLIENT_CERT_ALLOWED_CN",
+            "allowed-cn in the block peer",
+        ),
+        (
+            "CLIENT_ALLOWED_HOSTNAME",
+            "allowed-hostname in the block client",
+        ),
+        ("PEER_CRL", "--peer-crl-file"),
+        ("ENCRYPTION_KEY_FILE", "archive-key-file"),
+        ("LEARNER", "serve-as-learner"),
+    ] {
+        for name in [format!("ETCD_{name}"), format!("VARVE_{name}")] {
+            refused(&format!("{ARCHIVE} {name}=true"), TLS, &[&name, key]);
+            refused(ARCHIVE, &format!("{name}: true\n{TLS}"), &[&name, key]);
+        }
+    }
+    accepted(
+        "ETCD_CLIENT_SERVICE_HOST=a ETCD_CLIENT_PORT_2379_TCP=tcp://a:1 ETCD_CA_PORT=1 ETCD_LEARNER_SERVICE_PORT=1 \
+         ETCD_CLIENT_AUTH_PORT_1_TCP_ADDR=a ETCD_CA_KEY=k ETCD_ENABLE_AUTH=yes ETCD_ROOT_PASSWORD=x \
+         ETCD_ENCRYPTION_KEY=k ETCD_DAEMON_USER=etcd ETCD_CONF_FILE=f ETCD_ON_K8S=yes ETCDCTL_CACERT=ca",
+        TLS,
+    );
+    accepted("ETCD_CA_CERT_FILE=copy", &client_mtls());
+}
+
+#[test]
+fn a_pasted_secret_key_is_not_printed() {
+    let key = "AGE-SECRET-KEY-PQ-1CANARY";
+    let pem = "-----BEGIN PRIVATE KEY-----\\nCANARY";
+    for (words, file) in [
+        (
+            format!("{ARCHIVE} ETCD_ARCHIVE_KEY_FILE={key}"),
+            String::new(),
+        ),
+        (format!("{ARCHIVE} --archive-key-file {key}"), String::new()),
+        (format!("{ARCHIVE} --archive-key={key}"), String::new()),
+        (
+            format!("{ARCHIVE} --archive-key-file=k {key}"),
+            String::new(),
+        ),
+        (format!("ETCD_ARCHIVE={key}"), String::new()),
+        (ARCHIVE.to_owned(), format!("archive-key-file: {key}")),
+        (
+            String::new(),
+            TLS.replace("key-file: k}", &format!("key-file: \"{pem}\"}}")),
+        ),
+    ] {
+        let dir = scratch();
+        let output = Settings::new(&words, &file)
+            .command(dir.path(), &[])
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(
+            !output.status.success() && !text.contains("CANARY"),
+            "{words}: {text}"
+        );
+    }
+    let error = varve_archive::Keys::load(key.as_ref())
+        .unwrap_err()
+        .to_string();
+    assert!(
+        error.contains("contains a secret key") && !error.contains("CANARY"),
+        "{error}"
     );
 }
 

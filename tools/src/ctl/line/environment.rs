@@ -8,6 +8,8 @@ use crate::flags::Invocation;
 use crate::flags::spelling::{letters, typos};
 
 const PREFIX: &str = "ETCDCTL_";
+/// Sets nothing, but is an easy mistake.
+const WRONG_PREFIX: &str = "VARVECTL_";
 /// Variables that are no flags: the API that older releases choose by, and what `watch` reads itself.
 const OTHERS: [&str; 3] = [
     "ETCDCTL_API",
@@ -36,7 +38,9 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
     let flags = invocation.inherited_flags();
     let mut variables: Vec<_> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
-        .filter(|(name, value)| name.starts_with(PREFIX) && !value.is_empty())
+        .filter(|(name, value)| {
+            (name.starts_with(PREFIX) || name.starts_with(WRONG_PREFIX)) && !value.is_empty()
+        })
         .collect();
     variables.sort_unstable();
     let mut unknown = Vec::new();
@@ -88,14 +92,18 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
 }
 
 fn reject_misspelled_tls(name: &str) -> Result<(), Failure> {
-    let typed = letters(name.trim_start_matches(PREFIX));
+    let rest = name
+        .trim_start_matches(PREFIX)
+        .trim_start_matches(WRONG_PREFIX);
+    let typed = letters(rest);
     // etcdctl's v2 commands had the names CA_FILE and CERT_FILE.
     let typed = typed
         .replace("cafile", "cacert")
         .replace("certfile", "cert");
     let meant = TLS_FLAGS
-        .iter()
-        .find(|flag| typos(&typed, &letters(flag)).is_some());
+        .into_iter()
+        .find(|flag| typos(&typed, &letters(flag)).is_some())
+        .or_else(|| tls_flag_by_words(rest));
     meant.map_or(Ok(()), |flag| {
         let text = format!(
             "{name} would have no effect on TLS; rename it to {}, or unset it",
@@ -103,4 +111,20 @@ fn reject_misspelled_tls(name: &str) -> Result<(), Failure> {
         );
         Err(Failure::new(Exit::Error, text))
     })
+}
+
+/// The flag that a name such as `TRUSTED_CA_FILE` describes.
+fn tls_flag_by_words(name: &str) -> Option<&'static str> {
+    let has = |words: &[&str]| name.split('_').any(|word| words.contains(&word));
+    let has_cert = has(&["CERT", "CERTS", "CERTIFICATE", "CRT"]);
+    // Kubernetes defines variables with these words for every Service.
+    if has(&["PORT", "SERVICE"]) {
+        None
+    } else if has(&["CA", "CACERT", "CAFILE"]) {
+        Some("cacert")
+    } else if has(&["DIR", "DIRECTORY"]) && (has_cert || has(&["PKI", "SSL", "TLS"])) {
+        Some("certs-dir")
+    } else {
+        has_cert.then_some("cert")
+    }
 }

@@ -12,7 +12,7 @@ const MAX_NAME_LENGTH: usize = 64;
 pub enum CertsCommand {
     /// Issue member and client certificates, and create a CA if the directory has none
     Create(Create),
-    /// Extend certificates under the same CA, keeping their keys, names and extensions
+    /// Extend certificates under the same CA, keeping their keys, serial numbers, names and extensions
     Renew(Renew),
     /// List certificates with their expiry times and hosts
     List {

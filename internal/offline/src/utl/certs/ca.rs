@@ -181,8 +181,8 @@ impl Ca {
         text
     }
 
-    /// Returns a copy of `old` and its chain in PEM, with a new validity period. A CA keeps its serial number, because the
-    /// authority key identifier of its certificates may include it.
+    /// Returns a copy of `old` and its chain in PEM, with a new validity period. It keeps the serial number, so a CRL
+    /// revokes every copy of a key's certificate or none. An authority key identifier may also include a CA's number.
     pub(super) fn renew(
         &self,
         old: &X509Certificate<'_>,
@@ -194,17 +194,19 @@ impl Ca {
             "it was issued by another CA, or with an unsupported signature algorithm"
         );
         ensure!(
-            !old.is_ca() || old.raw_serial().first().is_some_and(|byte| *byte < 0x80),
-            "its serial number is negative, which etcd rejects; rotate the CA instead"
+            old.raw_serial().first().is_some_and(|byte| *byte < 0x80),
+            "its serial number is negative, which etcd rejects; {}",
+            if old.is_ca() {
+                "rotate the CA instead"
+            } else {
+                "delete it and its key, and create them again"
+            }
         );
         let draft = params(DistinguishedName::new(), expiry)?.self_signed(self.issuer.key())?;
         let (_, draft) = parse_x509_certificate(draft.der())?;
         let (new, mut fields) = (Fields::of(&draft)?, Fields::of(old)?);
         fields.algorithm = new.algorithm;
         fields.validity = new.validity;
-        if !old.is_ca() {
-            fields.serial = new.serial;
-        }
         Ok(self.with_chain(&fields.sign(self.issuer.key())?, chain))
     }
 
@@ -268,7 +270,6 @@ pub(super) fn days(certificate: &X509Certificate<'_>) -> u32 {
 }
 
 fn params(subject: DistinguishedName, expiry: SystemTime) -> Result<CertificateParams> {
-    // rcgen's default is derived from the key, so a renewal would repeat it.
     let mut serial = vec![0; 16];
     aws_lc_rs::rand::fill(&mut serial)
         .map_err(|_| anyhow!("failed to generate a serial number"))?;

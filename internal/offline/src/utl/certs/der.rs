@@ -15,7 +15,7 @@ const VERSION: u8 = 0xa0;
 /// The signed part of a certificate (RFC 5280's `TBSCertificate`). Each field includes its tag and length.
 pub(super) struct Fields<'a> {
     version: &'a [u8],
-    pub(super) serial: &'a [u8],
+    serial: &'a [u8],
     pub(super) algorithm: &'a [u8],
     pub(super) issuer: &'a [u8],
     pub(super) validity: &'a [u8],

@@ -1,0 +1,72 @@
+//! Compares the value that a request asks for with the one in effect.
+
+use std::path::Path;
+
+use crate::flags::{Flags, declaration};
+use crate::request::{Request, Source};
+use crate::syntax::items;
+
+/// Whether the setting `name` has the requested value, or a stricter one.
+pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
+    let Some(setting) = declaration(name) else {
+        return false;
+    };
+    let asked = request.value.as_str();
+    let applied = flags
+        .applied
+        .get(name)
+        .or(setting.default)
+        .unwrap_or_default();
+    if matches!(setting.value_name, "FILE" | "DIR" | "PATH" | "URL") {
+        // Scripts have similar names for other copies of the same files.
+        let is_hint = !request.is_exact() && !flags.implied.contains(name);
+        return flags.is_on(name) && (is_hint || is_same_location(asked, applied));
+    }
+    let mut wanted = Flags::default();
+    let is_valid = wanted.set(name, asked).is_ok();
+    match name {
+        // Any member's URL keeps this one from creating a cluster.
+        "join" | "serve-as-learner" => flags.is_on(name),
+        // A repeated key adds to the list.
+        "prefix-quota" | "user-rate-limit"
+            if matches!(request.source, Source::Key(_)) && request.is_exact() =>
+        {
+            flags.is_on(name)
+        }
+        _ if !is_valid => false,
+        "archive-keep" => flags.archive_keep() == wanted.archive_keep(),
+        "archive-lag" => flags.archive_lag() == wanted.archive_lag(),
+        "archive-max-bytes" => flags.archive_max_bytes() == wanted.archive_max_bytes(),
+        "auth-token" => is_subset(asked, applied) && is_subset(applied, asked),
+        "auth-token-ttl" => flags.auth_token_ttl() <= wanted.auth_token_ttl(),
+        "bcrypt-cost" => flags.bcrypt_cost() >= wanted.bcrypt_cost(),
+        "prefix-quota" => has_all(
+            flags.prefix_quota.as_deref(),
+            wanted.prefix_quota.as_deref(),
+        ),
+        "user-rate-limit" => has_all(
+            flags.user_rate_limit.as_deref(),
+            wanted.user_rate_limit.as_deref(),
+        ),
+        // The rest are lists of what is allowed.
+        _ => flags.is_on(name) && is_subset(applied, asked),
+    }
+}
+
+fn is_same_location(a: &str, b: &str) -> bool {
+    let resolve = |path: &str| {
+        Path::new(path)
+            .canonicalize()
+            .unwrap_or_else(|_| path.into())
+    };
+    resolve(a) == resolve(b)
+}
+
+fn is_subset(part: &str, whole: &str) -> bool {
+    items(part).all(|item| items(whole).any(|other| other == item))
+}
+
+fn has_all<T: PartialEq>(applied: Option<&[T]>, asked: Option<&[T]>) -> bool {
+    let mut asked = asked.into_iter().flatten();
+    asked.all(|limit| applied.unwrap_or_default().contains(limit))
+}
