@@ -140,7 +140,11 @@ pub(super) fn check(
     PEERS.check_authentication(flags, &peers, warnings)?;
     CLIENTS.check_encryption(flags, &clients)?;
     PEERS.check_encryption(flags, &peers)?;
-    if flags.is_on(CERTS_DIR) && !clients.needs_certificate() && !peers.needs_certificate() {
+    // The https URLs that `--advertise-host` implies are no sign of a proxy.
+    let is_proxied =
+        peers.dials_from_behind_proxy() && is_given(flags, "initial-advertise-peer-urls");
+    let is_used = clients.checks_certificates() || peers.checks_certificates() || is_proxied;
+    if flags.is_on(CERTS_DIR) && !is_used {
         return Err(CLIENTS.without_listener(flags, &clients, CERTS_DIR, "remove it"));
     }
     Ok(())
