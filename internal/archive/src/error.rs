@@ -119,6 +119,8 @@ pub enum Pause {
     Encryption,
     /// The archive is on the member's file system, and the member needs the remaining space.
     DiskSpace,
+    /// A quorum has other data than the member. Its entries are still archived.
+    Outvoted,
 }
 
 impl ArchiveError {

@@ -56,6 +56,7 @@ pub use write::health::Health;
 pub use write::recorder::Recorder;
 pub use write::space::{SharedDisk, Space};
 pub use write::threads::ArchiveThreads;
+pub use write::verdict::note_verdict;
 
 #[cfg(test)]
 mod tests;

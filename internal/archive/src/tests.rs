@@ -18,6 +18,7 @@ mod guards;
 mod histories;
 mod maintenance;
 mod times;
+mod verdicts;
 
 #[derive(Debug, Default)]
 struct TestClock {
@@ -40,6 +41,7 @@ struct Toy {
     entries: Mutex<Vec<String>>,
     is_partitioned: AtomicBool,
     has_slow_wal: AtomicBool,
+    is_outvoted: AtomicBool,
     hashes: AtomicU64,
 }
 
@@ -51,6 +53,10 @@ impl Source for Arc<Toy> {
     }
 
     fn propose_noop(&self) {}
+
+    fn is_outvoted(&self) -> bool {
+        self.is_outvoted.load(Relaxed)
+    }
 
     fn is_durable(&self, _: u64) -> bool {
         !self.has_slow_wal.load(Relaxed)

@@ -13,4 +13,5 @@ mod shipper;
 pub(crate) mod space;
 pub(crate) mod threads;
 mod upload;
+pub(crate) mod verdict;
 mod verifier;

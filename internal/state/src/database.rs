@@ -195,6 +195,7 @@ impl Database {
             path: image.to_owned(),
             source,
         };
+        self.pass_verdict_to_archive();
         if self.kind == EngineKind::Btree {
             // Only an image that was rebuilt locally has checksums. If they stay behind, opening recomputes them.
             self.fs.rename(image, &self.path()).map_err(io)?;
@@ -216,6 +217,18 @@ impl Database {
         self.fs.remove_file(image).map_err(io)?;
         self.fs.sync_dir(&parent_dir(image)).map_err(io)?;
         Ok(engine)
+    }
+
+    /// The archive may have copies of this database, and the archiver may not have seen the verdict.
+    fn pass_verdict_to_archive(&self) {
+        if self
+            .fs
+            .exists(&self.dir.join(OUTVOTED_MARKER))
+            .unwrap_or(false)
+            && let Err(error) = varve_archive::note_verdict(&self.fs, &parent_dir(&self.dir))
+        {
+            tracing::warn!(%error, "failed to record that the archive has outvoted data");
+        }
     }
 
     /// Call this once the replacement is durable. If the marker stays, the next comparison with the peers removes it.

@@ -17,6 +17,7 @@ use varve_wal::outline::Outline;
 
 use self::report::{Promoted, Recency};
 use self::source::Source;
+use crate::evidence::Objection;
 use crate::initial_cluster::InitialCluster;
 use crate::layout::{DataDir, PROMOTION_RECEIPT, STAGED, unusable};
 use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
@@ -100,14 +101,19 @@ impl Standby {
     /// Reads the WAL and locks the database, waiting up to `lock_wait` for a member that is stopping.
     ///
     /// # Errors
-    /// The member is running, or its files are incomplete, corrupt or being repaired.
+    /// The member is running, or its files are incomplete, corrupt, being repaired or outvoted.
     pub fn open(
         fs: &DynFs,
         data_dir: &Path,
         wal_dir: Option<&Path>,
         lock_wait: Duration,
     ) -> Result<Self, StartError> {
-        Source::open(fs, &DataDir::new(data_dir, wal_dir), lock_wait).map(|source| Self { source })
+        let dir = DataDir::new(data_dir, wal_dir);
+        let source = Source::open(fs, &dir, lock_wait)?;
+        match Objection::find(fs, &dir)? {
+            Some(objection) => Err(StartError::Other(objection.refusal())),
+            None => Ok(Self { source }),
+        }
     }
 
     /// The approximate number of bytes that a promotion copies.

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use varve_archive::{Checkpoint, Clock, PendingDatabase, Recorder, Source};
 use varve_mvcc::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
@@ -17,7 +18,7 @@ use varve_state::apply::v2_store::V2View;
 use varve_state::propose::Proposal;
 
 use crate::member::core::Core;
-use crate::member::fence::Fence;
+use crate::member::fence::{Fence, Verdict};
 use crate::member::readers::{Readers, Revocable};
 
 /// Passes a member's applied entries to the archive's [`Recorder`].
@@ -62,6 +63,7 @@ impl ArchiveTap {
             node: node.clone(),
             readers: Arc::clone(core.readers()),
             fence: Arc::clone(core.fence()),
+            verdicts: Mutex::new(core.fence().subscribe()),
             max_learners: core.config().max_learners,
             request_ids: Mutex::new(fastrand::Rng::with_seed(seed)),
         })
@@ -73,6 +75,8 @@ struct MemberSource {
     node: Node,
     readers: Arc<Readers>,
     fence: Arc<Fence>,
+    /// Shows a verdict that began and ended between two of the archiver's steps.
+    verdicts: Mutex<watch::Receiver<Option<Verdict>>>,
     max_learners: usize,
     request_ids: Mutex<fastrand::Rng>,
 }
@@ -123,6 +127,12 @@ impl Source for MemberSource {
             self.max_learners,
             String::from_utf8_lossy(&v2)
         )
+    }
+
+    fn is_outvoted(&self) -> bool {
+        let mut verdicts = self.verdicts.lock();
+        let verdict = verdicts.borrow_and_update();
+        verdict.has_changed() || verdict.is_some()
     }
 
     fn is_durable(&self, index: u64) -> bool {

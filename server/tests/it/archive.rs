@@ -21,6 +21,7 @@ use crate::harness::{Member, Server, require_varve, scratch};
 mod bucket;
 pub(crate) mod guards;
 mod object_store;
+mod outvoted;
 pub(crate) mod recovery;
 mod yielding;
 

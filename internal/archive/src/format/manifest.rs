@@ -40,6 +40,10 @@ pub(crate) struct Manifest {
     /// Identifies the key that encrypts the timeline. Varve 0.5 and earlier did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) key_id: Option<String>,
+    /// Set if a quorum has outvoted the writer's data: the sequence number of the last base that may have that data, or 0.
+    /// The verdict also covers the earlier timelines of the same data directory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) outvoted_base: Option<u64>,
 }
 
 /// How far a timeline has been written.

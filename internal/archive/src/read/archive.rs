@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::chain::Chain;
-use super::history::{History, group};
+use super::history::{History, OUTVOTED_SUFFIX, group};
 use super::summary::{HistorySummary, summarize};
 use super::target::{Moment, Target, narrow};
 use super::timeline::{Timeline, load_all};
@@ -83,10 +83,14 @@ impl Archive {
 
     /// Plans a restore to `target`, in the history that contains `timeline` if one is given.
     ///
+    /// Bases that a quorum has outvoted are used only if `timeline` is a [`TimelineSummary::outvoted`](crate::TimelineSummary::outvoted).
+    ///
     /// # Errors
     /// [`ArchiveError::Ambiguous`] if several histories fit, and [`ArchiveError::TooEarly`] if no base precedes the
     /// target. Gaps and uncertain times are reported during the replay, which finds the nearest exact point.
     pub fn plan(&self, target: Target, timeline: Option<&str>) -> Result<Chain> {
+        let accepted = timeline.and_then(|name| name.strip_suffix(OUTVOTED_SUFFIX));
+        let timeline = accepted.or(timeline);
         let mut histories: Vec<_> = self.histories.iter().collect();
         if let Some(name) = timeline {
             histories.retain(|history| history.has(name));
@@ -108,10 +112,14 @@ impl Archive {
                     "",
                 )
             }
-            [history] => (
-                Chain::plan(&self.repository, &self.timelines, history, target),
-                history.name(),
-            ),
+            [history] => {
+                let accepting = accepted.map(|name| history.accepting(&self.timelines, name));
+                let planned = accepting.as_ref().unwrap_or(history);
+                (
+                    Chain::plan(&self.repository, &self.timelines, planned, target),
+                    history.name(),
+                )
+            }
             ref several => {
                 self.check_keys()?;
                 return Err(ArchiveError::Ambiguous {

@@ -16,6 +16,7 @@ use super::{base, time};
 use crate::clock::format_time;
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{BaseState, Checkpoint, Origin, Parent};
+use crate::format::name::Name;
 use crate::format::position::{Position, UNKNOWN, fingerprint};
 use crate::format::segment::Batch;
 use crate::repository::{Object, Repository};
@@ -97,14 +98,7 @@ impl Chain {
         let Some(base) = bases.first() else {
             return Err(ArchiveError::TooEarly {
                 path: repository.location(history.name()),
-                earliest: match earliest {
-                    Some(base) => format!(
-                        "the earliest recovery point is revision {} at {}",
-                        base.end.revision,
-                        format_time(history.base_time_ms(base))
-                    ),
-                    None => "this history has no complete base snapshot".to_owned(),
-                },
+                earliest: describe_earliest(history, earliest),
             });
         };
         history.check_agreement(|position| {
@@ -153,6 +147,14 @@ impl Chain {
     /// Describes the history that is being restored.
     pub fn history(&self) -> HistorySummary {
         summarize(&self.history)
+    }
+
+    /// What the operator has overridden by selecting the data, if anything.
+    pub fn doubt(&self) -> Option<String> {
+        let name = varve_syntax::escape(self.history.accepted.first()?);
+        Some(format!(
+            "a quorum had different data than the member that wrote timeline {name}"
+        ))
     }
 
     /// The location of the history's newest timeline.
@@ -222,10 +224,7 @@ impl Chain {
                         failures,
                         ..Cursor::default()
                     };
-                    let recent = self
-                        .history
-                        .manifests()
-                        .filter_map(|manifest| manifest.checkpoint);
+                    let recent = self.history.checkpoints();
                     let mut checkpoints: Vec<_> = recent
                         .chain(state.as_ref().and_then(|state| state.checkpoint))
                         .collect();
@@ -288,9 +287,11 @@ impl Chain {
 
     fn needed(&self, after: u64) -> impl Iterator<Item = &Object> {
         let mut is_done = after >= self.last_index;
-        contiguous(&self.segments, after).take_while(move |Object { name, .. }| {
+        contiguous(&self.segments, after).take_while(move |segment| {
+            let name = segment.name;
             // A version 1 name may overstate the revision of entries recovered from the WAL.
             let has_revision = matches!(self.target, Target::Revision(revision) if !name.is_v1 && name.end.revision >= revision);
+            let has_revision = has_revision && self.history.trusts_revisions(segment);
             !std::mem::replace(&mut is_done, has_revision || name.end.index >= self.last_index)
         })
     }
@@ -322,7 +323,12 @@ impl Chain {
                     .map_or(Ok(false), |(_, error)| Err(error));
             };
             let error = match batches {
-                Ok(batches) if continues(position, &segment, &batches) => {
+                Ok(mut batches) if continues(position, &segment, &batches) => {
+                    if !self.history.trusts_revisions(&segment) {
+                        for batch in &mut batches {
+                            batch.revision = 0;
+                        }
+                    }
                     cursor.downloaded_bytes += segment.bytes;
                     cursor.batches = batches.into();
                     return Ok(true);
@@ -451,6 +457,33 @@ impl Chain {
             },
             replaces_all: false,
         }
+    }
+}
+
+/// `earliest` is the oldest base that a restore may use.
+fn describe_earliest(history: &History, earliest: Option<Name>) -> String {
+    let timelines = summarize(history).timelines;
+    let outvoted = timelines.into_iter().rev().find_map(|it| it.outvoted);
+    let outvoted = outvoted.filter(|_| history.accepted.is_empty());
+    let text = match earliest {
+        Some(base) => format!(
+            "the earliest recovery point is revision {} at {}",
+            base.end.revision,
+            format_time(history.base_time_ms(base))
+        ),
+        None if outvoted.is_some() => "this history has no usable base snapshot".to_owned(),
+        None if history.accepted.is_empty() => {
+            "this history has no complete base snapshot".to_owned()
+        }
+        None => "that timeline has no outvoted base snapshot".to_owned(),
+    };
+    match outvoted {
+        Some(name) => format!(
+            "{text}. It has base snapshots of a member whose data differed from a quorum's; to accept that data, pass \
+             --timeline {}",
+            varve_syntax::escape(&name)
+        ),
+        None => text,
     }
 }
 

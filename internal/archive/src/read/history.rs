@@ -3,12 +3,15 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::timeline::Timeline;
+use super::timeline::{Timeline, predecessors};
 use crate::error::{ArchiveError, Result};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Checkpoint, Manifest};
 use crate::format::name::{Kind, Name};
 use crate::format::position::{Position, UNKNOWN};
 use crate::repository::{Object, Repository};
+
+/// After a timeline's name, this selects the data that a quorum has outvoted. The name alone only selects a history.
+pub(super) const OUTVOTED_SUFFIX: &str = ".outvoted";
 
 /// One Raft log. Each of its timelines holds a part of it; a timeline from before a fork belongs to both branches.
 #[derive(Clone, Debug)]
@@ -17,6 +20,8 @@ pub(crate) struct History {
     pub(crate) timelines: Vec<Arc<Timeline>>,
     /// A timeline of the history that replaced this one, by a restore or a rollback.
     pub(crate) superseded_by: Option<String>,
+    /// The timeline whose outvoted data the operator has selected, and its predecessors. Otherwise empty.
+    pub(crate) accepted: Vec<String>,
 }
 
 /// A base snapshot and its companion. Version 1 has no companion.
@@ -51,6 +56,7 @@ pub(crate) fn group(repository: &Repository, timelines: &[Arc<Timeline>]) -> Res
             histories.push(History {
                 timelines: vec![Arc::clone(timeline)],
                 superseded_by: None,
+                accepted: Vec::new(),
             });
         }
     }
@@ -66,6 +72,45 @@ impl History {
     /// The name of the timeline that reaches furthest.
     pub(crate) fn name(&self) -> &str {
         &self.timelines[0].name
+    }
+
+    /// This history with the outvoted bases of the timeline `name` and its predecessors, instead of the sound ones.
+    pub(super) fn accepting(&self, timelines: &[Arc<Timeline>], name: &str) -> Self {
+        let accepted = predecessors(timelines, name).map(|timeline| timeline.name.clone());
+        Self {
+            accepted: accepted.collect(),
+            ..self.clone()
+        }
+    }
+
+    /// Whether the revision and the hash that `timeline` recorded at `index` describe the data in [`Self::bases`].
+    fn describes_data(&self, timeline: &Timeline, index: u64) -> bool {
+        if self.accepted.is_empty() {
+            index >= timeline.sound_from()
+        } else {
+            self.accepted.contains(&timeline.name) && index < timeline.sound_from()
+        }
+    }
+
+    /// Whether a replay must reproduce the revisions in `segment`. Its entries are valid either way.
+    pub(super) fn trusts_revisions(&self, segment: &Object) -> bool {
+        let Object {
+            directory, name, ..
+        } = segment;
+        let mut timelines = self.timelines.iter();
+        let writer =
+            timelines.find(|it| it.objects[0].directory == *directory && it.is_v1() == name.is_v1);
+        writer.is_some_and(|it| {
+            self.describes_data(it, name.first) && self.describes_data(it, name.end.index)
+        })
+    }
+
+    /// The recent hashes of the data in [`Self::bases`].
+    pub(super) fn checkpoints(&self) -> impl Iterator<Item = Checkpoint> {
+        self.timelines
+            .iter()
+            .filter(|timeline| self.describes_data(timeline, timeline.tip.index))
+            .filter_map(|timeline| timeline.manifest.as_ref()?.checkpoint)
     }
 
     pub(crate) fn tip(&self) -> Position {
@@ -141,11 +186,18 @@ impl History {
             .filter_map(|timeline| timeline.manifest.as_ref())
     }
 
-    /// The complete bases, oldest first.
+    /// The complete bases that a restore may use, oldest first.
     pub(crate) fn bases(&self) -> Vec<BaseObjects> {
         let mut bases = Vec::new();
         for timeline in &self.timelines {
-            for database in timeline.of_kind(Kind::Base) {
+            let is_usable = |base: &&Object| {
+                if timeline.is_outvoted(base) {
+                    self.accepted.contains(&timeline.name)
+                } else {
+                    self.accepted.is_empty()
+                }
+            };
+            for database in timeline.of_kind(Kind::Base).iter().filter(is_usable) {
                 let name = Name {
                     kind: Kind::State,
                     ..database.name
@@ -184,7 +236,7 @@ impl History {
         let mut revisions = BTreeMap::new();
         for timeline in self.timelines.iter().filter(|timeline| !timeline.is_v1()) {
             for end in timeline.names().map(|name| name.end) {
-                if end.revision == 0 {
+                if end.revision == 0 || !self.describes_data(timeline, end.index) {
                     continue;
                 }
                 let (name, known) = *revisions.entry(end.index).or_insert((&timeline.name, end));

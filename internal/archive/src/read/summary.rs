@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::Serialize;
 
-use super::history::{History, contiguous};
+use super::history::{History, OUTVOTED_SUFFIX, contiguous};
 use super::timeline::Timeline;
 use crate::clock::format_time;
 use crate::format::manifest::Parent;
@@ -14,7 +14,8 @@ use crate::format::name::Name;
 #[derive(Clone, Debug, Serialize)]
 #[non_exhaustive]
 pub struct HistorySummary {
-    /// The name of the timeline that reaches furthest, which selects this history.
+    /// The name of the timeline that reaches furthest, which selects this history. For a restore of outvoted data, it is
+    /// the name that selects that data.
     pub name: String,
     /// The cluster ID in hexadecimal, if recorded.
     pub cluster_id: Option<String>,
@@ -82,6 +83,9 @@ pub struct TimelineSummary {
     pub encrypted: bool,
     /// Whether the member's clock stepped, so that a restore by time cannot use this timeline.
     pub clock_stepped: bool,
+    /// Set if it has base snapshots with data that a quorum has outvoted: the only name that selects them.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outvoted: Option<String>,
     /// The number of objects.
     pub objects: usize,
     /// Their total size.
@@ -147,7 +151,10 @@ pub(super) fn summarize(history: &History) -> HistorySummary {
     });
     let timelines = || history.timelines.iter();
     HistorySummary {
-        name: history.name().to_owned(),
+        name: match history.accepted.first() {
+            Some(name) => format!("{name}{OUTVOTED_SUFFIX}"),
+            None => history.name().to_owned(),
+        },
         cluster_id: timelines()
             .find_map(|timeline| timeline.cluster_id())
             .map(|id| format!("{id:x}")),
@@ -216,6 +223,9 @@ fn describe(timeline: &Timeline) -> TimelineSummary {
         version: if timeline.is_v1() { 1 } else { 2 },
         encrypted: timeline.names().any(|name| name.is_encrypted),
         clock_stepped: timeline.has_clock_step(),
+        outvoted: timeline
+            .has_outvoted_base()
+            .then(|| format!("{}{OUTVOTED_SUFFIX}", timeline.name)),
         objects: timeline.objects.len(),
         bytes: timeline.bytes(),
     }

@@ -1,4 +1,5 @@
 //! A timeline: the objects that one server process wrote.
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::prefetch::Prefetch;
@@ -9,7 +10,7 @@ use crate::format::position::{Position, UNKNOWN, fingerprint};
 use crate::repository::{Object, Repository};
 use crate::store::directory::TEMPORARY_PREFIX;
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Timeline {
     pub(crate) name: String,
     /// Sorted by kind, then by index. Never empty.
@@ -20,6 +21,8 @@ pub(crate) struct Timeline {
     pub(crate) manifest: Option<Manifest>,
     /// The newest position that any object mentions. Its index is 0 if there is only a manifest.
     pub(crate) tip: Position,
+    /// The sequence number of the last base that a verdict covers, whether its own or a later timeline's.
+    pub(crate) outvoted_base: Option<u64>,
 }
 
 /// Lists all timelines, sorted by name.
@@ -36,7 +39,31 @@ pub(crate) fn load_all(repository: &Repository) -> Result<Vec<Arc<Timeline>>> {
     }
     let mut timelines = jobs.collect::<Result<Vec<_>>>()?.concat();
     timelines.sort_by(|a, b| a.name.cmp(&b.name));
+    let covered: BTreeSet<_> = timelines
+        .iter()
+        .filter(|timeline| timeline.outvoted_base.is_some())
+        .flat_map(|timeline| predecessors(&timelines, &timeline.name).skip(1))
+        .map(|timeline| timeline.name.clone())
+        .collect();
+    for timeline in timelines.iter_mut().filter(|it| covered.contains(&it.name)) {
+        Arc::make_mut(timeline).outvoted_base = Some(u64::MAX);
+    }
     Ok(timelines)
+}
+
+/// The named timeline and the earlier ones of the same data directory, newest first.
+pub(crate) fn predecessors<'a>(
+    timelines: &'a [Arc<Timeline>],
+    name: &str,
+) -> impl Iterator<Item = &'a Arc<Timeline>> + use<'a> {
+    let find = move |name: &str| {
+        timelines
+            .binary_search_by_key(&name, |timeline| &timeline.name)
+            .ok()
+            .map(|at| &timelines[at])
+    };
+    std::iter::successors(find(name), move |timeline| find(timeline.predecessor()?))
+        .take(timelines.len())
 }
 
 /// Lists the timelines in one directory.
@@ -78,8 +105,10 @@ pub(crate) fn load(repository: &Repository, directory: Arc<str>) -> Result<Vec<A
                 temporary: std::mem::take(&mut temporary),
                 manifest: None,
                 tip,
+                outvoted_base: None,
             };
             timeline.manifest = timeline.read_manifest(repository)?;
+            timeline.outvoted_base = timeline.manifest.as_ref().and_then(|it| it.outvoted_base);
             timelines.push(Arc::new(timeline));
         }
     }
@@ -116,6 +145,33 @@ impl Timeline {
             ..self
                 .objects
                 .partition_point(|object| object.name.kind <= kind)]
+    }
+
+    /// Whether `base` may have data that a quorum has outvoted.
+    pub(crate) fn is_outvoted(&self, base: &Object) -> bool {
+        Some(base.name.first) <= self.outvoted_base
+    }
+
+    pub(crate) fn has_outvoted_base(&self) -> bool {
+        let mut bases = self.of_kind(Kind::Base).iter();
+        bases.any(|base| self.is_outvoted(base))
+    }
+
+    /// The bases that no verdict covers.
+    pub(crate) fn sound_bases(&self) -> impl Iterator<Item = &Object> {
+        let bases = self.of_kind(Kind::Base).iter();
+        bases.filter(|base| !self.is_outvoted(base))
+    }
+
+    /// The first index from which no verdict covers the writer's state.
+    pub(crate) fn sound_from(&self) -> u64 {
+        match self.outvoted_base {
+            None => 0,
+            Some(_) => self
+                .sound_bases()
+                .next()
+                .map_or(u64::MAX, |base| base.name.end.index),
+        }
     }
 
     pub(crate) fn names(&self) -> impl Iterator<Item = &Name> {

@@ -12,10 +12,10 @@ use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{self, Manifest, ORIGIN_FILE, Origin, Parent};
 use crate::format::name::Kind;
 use crate::read::history::{History, group};
-use crate::read::timeline::{Timeline, load_all};
+use crate::read::timeline::{Timeline, load_all, predecessors};
 
 /// The file in the member's directory that names its latest timeline.
-const TIMELINE_FILE: &str = "archive";
+pub(super) const TIMELINE_FILE: &str = "archive";
 
 /// What a listing of the archive showed about a timeline that is about to be created.
 #[derive(Debug)]
@@ -38,6 +38,7 @@ impl Discovery {
             .key_check
             .lock()
             .check(&context.repository, &context.timeline, &timelines)?;
+        context.inherit_verdict()?;
         let (manifest, archived) = discover(context, started, &timelines)?;
         let ahead = timelines.iter().filter(|timeline| {
             timeline.cluster_id() == Some(manifest.writer.cluster_id)
@@ -99,6 +100,7 @@ fn discover(
             .keys
             .as_ref()
             .map(|keys| keys.id().to_owned()),
+        outvoted_base: None,
     };
     let previous = read_local(context, TIMELINE_FILE)?
         .map(|name| String::from_utf8_lossy(&name).trim().to_owned());
@@ -181,21 +183,6 @@ pub(super) fn remember(context: &Context) -> Result<()> {
         0o600,
     )
     .map_err(ArchiveError::io("write", &path))
-}
-
-/// The named timeline and the earlier ones of the same data directory, newest first.
-pub(super) fn predecessors<'a>(
-    timelines: &'a [Arc<Timeline>],
-    name: &str,
-) -> impl Iterator<Item = &'a Arc<Timeline>> + use<'a> {
-    let find = move |name: &str| {
-        timelines
-            .binary_search_by_key(&name, |timeline| &timeline.name)
-            .ok()
-            .map(|at| &timelines[at])
-    };
-    std::iter::successors(find(name), move |timeline| find(timeline.predecessor()?))
-        .take(timelines.len())
 }
 
 fn read_local(context: &Context, name: &str) -> Result<Option<Vec<u8>>> {

@@ -80,6 +80,7 @@ impl Archiver {
             handoff: Mutex::default(),
             key_check: Mutex::default(),
             usage: Mutex::default(),
+            verdict: Mutex::default(),
             is_canceled: AtomicBool::new(false),
         };
         Self {

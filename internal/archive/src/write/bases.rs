@@ -16,7 +16,6 @@ const CHECKPOINT_DUTY: u64 = 500;
 
 #[derive(Debug, Default)]
 pub(super) struct Bases {
-    sequence: u64,
     /// The monotonic time at which the next base is due.
     due_ms: u64,
     /// A base that was uploaded but could not be read back yet.
@@ -27,11 +26,11 @@ pub(super) struct Bases {
 
 impl Bases {
     pub(super) fn step(&mut self, context: &Context) -> Result<()> {
+        context.check_verdict()?;
         let began_ms = context.monotonic_ms();
         let is_due = began_ms >= self.due_ms || context.handoff.lock().needs_base;
         if self.unverified.is_none() && is_due && context.manifest.get().is_some() {
-            self.sequence += 1;
-            self.unverified = capture(context, self.sequence)?;
+            self.unverified = capture(context)?;
         }
         let Some(base) = self.unverified.take() else {
             self.checkpoint(context);
@@ -74,7 +73,10 @@ impl Bases {
                 .checkpoint
                 .is_none_or(|last| last.revision < verified.revision)
         {
-            if let Some(checkpoint) = context.source.checkpoint(verified.revision) {
+            let outvoted_base = context.outvoted_base();
+            if let Some(checkpoint) = context.source.checkpoint(verified.revision)
+                && context.outvoted_base() == outvoted_base
+            {
                 manifest.lock().checkpoint = Some(checkpoint);
             }
             // A hash that a compaction has overtaken costs as much as one that succeeds.
@@ -84,7 +86,12 @@ impl Bases {
     }
 }
 
-fn capture(context: &Context, sequence: u64) -> Result<Option<BaseReceipt>> {
+fn capture(context: &Context) -> Result<Option<BaseReceipt>> {
+    let sequence = {
+        let mut verdict = context.verdict.lock();
+        verdict.last_base += 1;
+        verdict.last_base
+    };
     // An export forces a commit, and finding its size can read the whole database.
     context.check_space(Kind::Base, 0)?;
     let source = &context.source;

@@ -14,6 +14,7 @@ use super::key_check::KeyCheck;
 use super::recorder::{Confirmed, Recorder};
 use super::space::{SharedDisk, Usage};
 use super::upload::{Receipt, upload};
+use super::verdict::Verdict;
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{Checkpoint, Manifest, Policy, Writer};
 use crate::format::name::{Kind, Name};
@@ -45,6 +46,9 @@ pub trait Source: fmt::Debug + Send + Sync {
 
     /// Hashes the store at `revision`, unless that has been compacted.
     fn checkpoint(&self, revision: i64) -> Option<Checkpoint>;
+
+    /// Whether a quorum has outvoted the member's data at any time since the previous call.
+    fn is_outvoted(&self) -> bool;
 
     /// Whether the WAL has the applied entry at `index`. A member with a slow disk applies entries before that.
     fn is_durable(&self, _index: u64) -> bool {
@@ -120,6 +124,8 @@ pub(super) struct Context {
     pub(super) handoff: Mutex<Handoff>,
     pub(super) key_check: Mutex<KeyCheck>,
     pub(super) usage: Mutex<Usage>,
+    /// Locked before the manifest.
+    pub(super) verdict: Mutex<Verdict>,
     pub(super) is_canceled: AtomicBool,
 }
 

@@ -4,13 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use super::activity::Activity;
-use super::ancestry::predecessors;
 use super::context::Context;
 use crate::error::{ArchiveError, Pause, Result};
 use crate::format::manifest::Policy;
 use crate::format::name::{Kind, Name};
 use crate::read::history::{History, group};
-use crate::read::timeline::{Timeline, load_all};
+use crate::read::timeline::{Timeline, load_all, predecessors};
 use crate::repository::Object;
 
 /// Old heartbeats stay for a while, because a reader may have listed them.
@@ -282,7 +281,7 @@ impl<'a> Scope<'a> {
             .own
             .iter()
             .rev()
-            .flat_map(|timeline| timeline.of_kind(Kind::Base))
+            .flat_map(|timeline| timeline.sound_bases())
             .map(|base| base.name)
             .collect();
         bases.truncate(bases.iter().position(|base| *base == verified)? + 1);

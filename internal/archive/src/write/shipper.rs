@@ -26,12 +26,21 @@ pub(super) struct Shipper {
     discovery: Option<Discovery>,
     sequence: u64,
     heartbeat: Option<Confirmed>,
+    /// The verdict in the last heartbeat.
+    outvoted_base: Option<u64>,
 }
 
 impl Shipper {
     /// Uploads everything applied so far. Writes nothing until a quorum has confirmed the member once.
     pub(super) fn step(&mut self, context: &Context, is_last: bool) -> Result<()> {
-        let result = self.ship(context, is_last);
+        let is_outvoted = context.check_verdict().is_err();
+        let result = self
+            .publish_verdict(context)
+            .and_then(|()| self.ship(context, is_last));
+        // A timeline without a position is no parent, and can be pruned before the timelines that its verdict covers.
+        if !is_outvoted && self.heartbeat.is_some() {
+            context.close_verdict(self.outvoted_base);
+        }
         let pause = result.as_ref().err().and_then(ArchiveError::pause);
         // The pause is the error to report, and the next step tries these again.
         let _best_effort = match (pause, context.manifest.get(), self.heartbeat) {
@@ -44,6 +53,22 @@ impl Shipper {
             _ => Ok(()),
         };
         result
+    }
+
+    /// Stores a new verdict at once, because the member may be stopping or may have no quorum.
+    fn publish_verdict(&mut self, context: &Context) -> Result<()> {
+        if context.outvoted_base() != self.outvoted_base
+            && let Some(manifest) = context.manifest.get()
+            && let Some(started) = context.recorder.first_confirmed()
+        {
+            let manifest = manifest.lock().clone();
+            let last = self.heartbeat.unwrap_or(Confirmed {
+                position: Position::default(),
+                ..started
+            });
+            self.put_heartbeat(context, &manifest, last)?;
+        }
+        Ok(())
     }
 
     fn ship(&mut self, context: &Context, is_last: bool) -> Result<()> {
@@ -136,7 +161,12 @@ impl Shipper {
             confirmed.position,
             confirmed.time,
         );
-        let receipt = context.put(name, &manifest::encode(manifest)?)?;
+        let manifest = Manifest {
+            outvoted_base: context.outvoted_base(),
+            ..manifest.clone()
+        };
+        let receipt = context.put(name, &manifest::encode(&manifest)?)?;
+        self.outvoted_base = manifest.outvoted_base;
         context.handoff.lock().heartbeats.push_back(receipt.object);
         Ok(())
     }

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use super::ancestry::is_first_timeline;
 use super::archiver::{Archiver, Task};
-use crate::error::{ArchiveError, Result};
+use crate::error::{ArchiveError, Pause, Result};
 
 /// Well below the time resolution, so that a late response does not make a time uncertain.
 const CONFIRM_INTERVAL: Duration = Duration::from_millis(100);
@@ -138,6 +138,8 @@ fn run(archiver: &Archiver, task: Task, is_stopping: &AtomicBool) {
             _ => {}
         }
         std::thread::park_timeout(match task {
+            // Checking costs nothing, and the archive may have no other base.
+            Task::Base if context.health.is_paused(Pause::Outvoted) => interval,
             _ if failures > 0 => {
                 interval.saturating_mul(2u32.saturating_pow(failures - 1).min(max_backoff))
             }

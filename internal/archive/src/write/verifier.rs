@@ -38,12 +38,16 @@ impl Verifier {
             self.base = Some(base);
             self.failures = 0;
         }
+        let outvoted_base = context.outvoted_base();
+        let is_outvoted =
+            |base: &BaseReceipt| Some(base.database.object.name.first) <= outvoted_base;
+        if self.base.as_ref().is_some_and(is_outvoted) {
+            self.discard_base(context);
+        }
         let result = self.audit(context).and_then(|()| self.read_back(context));
         self.failures = if result.is_ok() { 0 } else { self.failures + 1 };
         if result.as_ref().is_err_and(ArchiveError::is_data_loss) {
-            self.base = None;
-            self.verified.clear();
-            *context.health.verified.lock() = None;
+            self.discard_base(context);
         }
         let has_gap = result.is_ok()
             && confirmed.is_some_and(|confirmed| self.reach() < Some(confirmed.position.index));
@@ -62,6 +66,12 @@ impl Verifier {
             *context.health.verified.lock() = Some(confirmed);
         }
         Ok(())
+    }
+
+    fn discard_base(&mut self, context: &Context) {
+        self.base = None;
+        self.verified.clear();
+        *context.health.verified.lock() = None;
     }
 
     /// The last index that the verified objects can restore.

@@ -226,6 +226,11 @@ fn paused_archive(member: &Examined<'_>) -> Option<Finding> {
             "needs the space",
             "The archive is on the member's own file system. Move it to another disk, free space, or set a lower --quota-backend-bytes. The member's log has the sizes.",
         )
+    } else if is_paused("outvoted") {
+        (
+            "has other data than a quorum",
+            "Restores ignore its base snapshots. Repair or replace the member, and make sure that another member archives meanwhile.",
+        )
     } else {
         return None;
     };

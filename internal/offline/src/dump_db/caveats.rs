@@ -4,6 +4,7 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use varve_backend_btree::BtreeSalvage;
 use varve_mvcc::schema;
+use varve_state::directory::evidence::Objection;
 use varve_state::directory::layout::{MEMBER, QUARANTINE};
 use varve_state::directory::locate::Kind;
 use varve_state::directory::shell;
@@ -29,10 +30,25 @@ impl DbFile {
             ))?;
         }
         self.warn_of_checksums(console)?;
+        if let Some(doubt) = self.doubt() {
+            console.warn(&doubt)?;
+        }
         match self.unapplied_writes(wal_dir) {
             Some(warning) => console.warn(&warning),
             None => Ok(()),
         }
+    }
+
+    /// Why the member's other files show that this database may be wrong.
+    pub(crate) fn doubt(&self) -> Option<String> {
+        let reason = match self.given.objection() {
+            Ok(objection) => objection?.to_string(),
+            Err(error) => error.to_string(),
+        };
+        Some(format!(
+            "{} may have wrong data: {reason}",
+            self.path.display()
+        ))
     }
 
     /// Warns if the database was written with page checksums that are now missing or corrupt.
@@ -96,8 +112,21 @@ impl DbFile {
         }
     }
 
-    /// Fails if a copy of the tree would drop commits that an embedded database recovers when it opens.
+    pub(crate) fn check_is_not_outvoted(&self) -> Result<()> {
+        if let Some(outvoted @ Objection::Outvoted) = self.given.objection()? {
+            bail!(
+                "refusing to use {}: {}",
+                self.path.display(),
+                outvoted.refusal()
+            );
+        }
+        Ok(())
+    }
+
+    /// Fails if a quorum has outvoted the data, or if a copy of the tree would drop commits that an embedded database
+    /// recovers when it opens.
     pub(crate) fn check_is_restorable(&self) -> Result<()> {
+        self.check_is_not_outvoted()?;
         self.check_has_no_foreign_records()?;
         let quarantine = Path::new(MEMBER).join(QUARANTINE);
         let is_member = self.member_wal().is_some()

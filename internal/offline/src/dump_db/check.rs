@@ -9,6 +9,9 @@ use crate::console::Console;
 /// Returns false if there is any fault, including one that a restore tolerates with a warning.
 pub(crate) fn run(file: &DbFile, json: bool, console: &mut Console<'_>) -> Result<bool> {
     file.warn_of_checksums(console)?;
+    if let Some(doubt) = file.doubt() {
+        console.warn(&doubt)?;
+    }
     let verdict = Verdict::of(file)?;
     verdict.warn_of_origin(console)?;
     let faults = verdict.faults();

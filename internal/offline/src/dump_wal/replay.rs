@@ -63,7 +63,11 @@ impl ReplayFlags {
         backup: Option<&Path>,
         console: &mut Console<'_>,
     ) -> Result<Bases> {
-        let backup = backup.map(|path| self.copy_backup(&self.locate(path)?, console));
+        let backup = backup.map(|path| {
+            let file = self.locate(path)?;
+            file.check_is_not_outvoted()?;
+            self.copy_backup(&file, console)
+        });
         let backup = backup.transpose()?;
         let database = member.map(|place| self.database(place, console));
         Ok(Bases {
@@ -88,7 +92,7 @@ impl ReplayFlags {
         copied.map_err(|error| role.unreadable(&format_args!("{error:#}")))?
     }
 
-    /// Copies the member's database, if it has a readable one. Call this before the WAL is read, so that a running
+    /// Copies the member's database, if it has a readable one that is not in doubt. Call this before the WAL is read, so that a running
     /// member's WAL has every entry that the copy has applied.
     pub(crate) fn database(
         &self,
@@ -108,6 +112,10 @@ impl ReplayFlags {
                 return Ok(None);
             }
         };
+        if let Some(doubt) = file.doubt() {
+            console.warn(&format_args!("{doubt}; continuing without it"))?;
+            return Ok(None);
+        }
         match self.copy(&file, Role::Member) {
             Err(Error::Input(cause)) => {
                 console.warn(&format_args!("{cause}; continuing without it"))?;

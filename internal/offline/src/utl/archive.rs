@@ -112,7 +112,7 @@ fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<
     if history.ranges.is_empty() {
         writeln!(
             out,
-            "  Restorable:  nothing, because there is no complete base snapshot"
+            "  Restorable:  nothing, because there is no usable base snapshot"
         )?;
     }
     for gap in &history.gaps {
@@ -135,6 +135,13 @@ fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<
                 "not encrypted"
             },
         )?;
+        if let Some(name) = &timeline.outvoted {
+            writeln!(
+                out,
+                "  Outvoted:    that member differed from a quorum; only --timeline {} restores its data from before then",
+                varve_syntax::escape(name)
+            )?;
+        }
         if timeline.clock_stepped {
             writeln!(
                 out,

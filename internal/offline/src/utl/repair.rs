@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
 use varve_backend::ErrorKind;
 use varve_state::directory::advice::Subject;
-use varve_state::directory::evidence::Files;
+use varve_state::directory::evidence::{Files, Objection};
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
 use varve_state::directory::repair::{Plan, Remedy, Source};
@@ -92,6 +92,7 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
         .map_err(explain)
         .with_context(context)?;
     print_evidence(&plan, console)?;
+    let objection = Objection::with_journal(&files.fs, &files.dir, &plan.found.journal)?;
     let summary = match &plan.remedy {
         Remedy::Nothing => {
             writeln!(console.out, "Nothing to repair")?;
@@ -103,6 +104,10 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
             "rebuild the database from the WAL, and move the old files to member/corrupt\n\
              Only if:  no volume is unmounted, this is the WAL that the member last ran with, and the member was never \
              started from a backup"
+        }
+        Remedy::From(Source::Peers) if objection == Some(Objection::Outvoted) => {
+            "let the next start get the quorum's data from a Varve peer, and move the old files to member/corrupt\n\
+             Only if:  the quorum's data is right, and a Varve member that has it is running. The member cannot start without one"
         }
         Remedy::From(Source::Peers) => {
             "let the next start get the database from a Varve peer or the archive, and move the old files to member/corrupt\n\

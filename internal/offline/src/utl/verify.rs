@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use varve_state::directory::evidence::{Files, Journal, Pairing, StoredState};
+use varve_state::directory::evidence::{Files, Journal, Objection, Pairing, StoredState};
 use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
 use varve_state::directory::plan::Plan;
@@ -59,8 +59,16 @@ fn check_directory(
     }
     let files = Files::new(ReadOnlyFs::real(), DataDir::new(data_dir, wal_dir));
     let (database, journal) = (files.database()?, Journal::read(&files.fs, &files.dir)?);
-    if journal.installing.is_some() || journal.abandoning {
-        bail!("a repair was interrupted; start the member or run varveutl repair to complete it");
+    match Objection::with_journal(&files.fs, &files.dir, &journal)? {
+        Some(Objection::Installing | Objection::Abandoning) => {
+            bail!(
+                "a repair was interrupted; start the member or run varveutl repair to complete it"
+            )
+        }
+        Some(outvoted @ Objection::Outvoted) => bail!(
+            "{outvoted}, so it would serve no clients; to replace its data with the quorum's, run varveutl repair"
+        ),
+        None => {}
     }
     // The checks above have read every row.
     let stored = StoredState::read(&database, false)?;

@@ -7,12 +7,17 @@ use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
+use varve_machine::StartError;
 use varve_snap::SnapName;
+use varve_vfs::RealFs;
 use varve_wal::SegmentName;
 
 use super::shell;
 use crate::database::generations::number as store_number;
-use crate::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, MEMBER, RECEIVED_DB_SUFFIX, SNAP, WAL};
+use crate::evidence::Objection;
+use crate::layout::{
+    CUSTOM_ENGINE_PREFIX, DB, DataDir, LSM, MEMBER, RECEIVED_DB_SUFFIX, SNAP, WAL,
+};
 
 mod content;
 
@@ -119,6 +124,31 @@ impl Located {
                 .path
                 .canonicalize()
                 .is_ok_and(|path| used.any(|it| it == path))
+    }
+
+    /// The objection to the member's database, unless the path is no member's, or is only a backup in its directory.
+    pub fn objection(&self) -> Result<Option<Objection>, StartError> {
+        let Some(snap) = &self.snap else {
+            return Ok(None);
+        };
+        let is_in = |name| {
+            let paths = self
+                .path
+                .canonicalize()
+                .ok()
+                .zip(snap.join(name).canonicalize().ok());
+            paths.is_some_and(|(path, database)| path.starts_with(database))
+        };
+        let is_member = matches!(
+            self.kind,
+            Kind::DataDir | Kind::MemberDir | Kind::SnapDir | Kind::WalDir | Kind::WalSegment
+        );
+        if !is_member && !is_in(DB) && !is_in(LSM) {
+            return Ok(None);
+        }
+        let mut dir = DataDir::with_member(&self.path, parent(snap), None);
+        dir.snap.clone_from(snap);
+        Objection::find(&RealFs::shared(), &dir)
     }
 
     /// The store that an [`LsmStore`](Kind::LsmStore) path is, or the current one of those that it holds.

@@ -236,8 +236,6 @@ impl Chosen<'_> {
                 progress(total);
             };
             let mut base = chain.fetch_base(fs, &scratch.join(DB), &mut progress)?;
-            // Each hash would read the whole database.
-            base.checkpoints.clear();
             let mut applier = open(fs, &scratch, Some(&base), false)?;
             apply_chain(&mut applier, &mut chain, &mut base, &mut progress)?;
             applier

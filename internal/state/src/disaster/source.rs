@@ -29,9 +29,9 @@ use crate::directory::locate::{Kind, Located, locate};
 use crate::directory::packed::unpack;
 use crate::directory::plan::check_pages;
 use crate::evidence::{
-    Depth, FIRST_TERM, Files, Fingerprint, Journal, LogScan, Overlap, StoredState,
+    Depth, FIRST_TERM, Files, Fingerprint, LogScan, Objection, Overlap, StoredState,
 };
-use crate::layout::{DataDir, OUTVOTED_MARKER};
+use crate::layout::DataDir;
 use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
@@ -176,6 +176,7 @@ impl Source {
         };
         let parts = match found.kind {
             Kind::Database | Kind::Packed(_) => {
+                self.doubt = found.objection()?.map(|it| it.to_string());
                 return self.read_snapshot(&fs, &request.scratch, found);
             }
             Kind::DataDir | Kind::MemberDir => (true, true),
@@ -265,12 +266,7 @@ impl Source {
         files.options.btree.mmap = false;
         let mut fingerprint = None;
         if has_snap {
-            self.doubt = Journal::read(fs, dir)?
-                .objection()
-                .map(|text| text.split(';').next().unwrap_or(text).to_owned());
-            if fs.exists(&dir.snap.join(OUTVOTED_MARKER))? {
-                self.doubt = Some("its data differed from a quorum's".to_owned());
-            }
+            self.doubt = Objection::find(fs, dir)?.map(|it| it.to_string());
             // The files that fail together are examined one by one, which finds the cause again.
             if !has_wal || self.read_member(fs, dir).is_err() {
                 fingerprint = self.read_database(&files.database()?)?;

@@ -11,6 +11,7 @@ use varve_raftnode::membership::{Cluster, Member};
 use super::files::Files;
 use super::journal::Journal;
 use super::local::{Db, Local, Log, Restore};
+use super::objection::Objection;
 use super::pairing::Pairing;
 use super::stored::{StoredState, strictly};
 use super::wal_scan::{Depth, LogScan, Origin};
@@ -151,7 +152,10 @@ impl Files {
         let mut applied = stored.index.unwrap_or_default();
         let pairing = self.pairing(&stored, &scan)?;
         let is_approved = journal.is_approved && journal.is_about(&scan);
-        let is_given_up = is_approved && !matches!(pairing, Pairing::Proven | Pairing::Unproven);
+        let is_given_up = is_approved
+            && (!matches!(pairing, Pairing::Proven | Pairing::Unproven)
+                || Objection::with_journal(&self.fs, &self.dir, &journal)?
+                    == Some(Objection::Outvoted));
         if is_given_up {
             (stored, applied) = (StoredState::absent(), 0);
         }

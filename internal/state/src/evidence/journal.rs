@@ -168,23 +168,6 @@ impl Journal {
         })
     }
 
-    /// Why a tool must not use the files, although they may look intact.
-    pub fn objection(&self) -> Option<&'static str> {
-        if self.installing.is_some() {
-            Some(
-                "a repair was interrupted; start the member, which completes it without its peers, then stop it and retry",
-            )
-        } else if self.abandoning {
-            Some(
-                "the member was moving its files aside to rejoin its cluster; promote another member",
-            )
-        } else {
-            (self.pending == Some(Damage::Database) && self.is_outvoted).then_some(
-                "a quorum had different data than this member; promote another member, or delete this file to accept the data",
-            )
-        }
-    }
-
     /// The finding was refuted or repaired.
     pub fn close_finding(&mut self) {
         (self.pending, self.installing) = (None, None);

@@ -11,7 +11,7 @@ use varve_vfs::DynFs;
 
 use crate::database::{Database, EngineOptions};
 use crate::directory::plan::{Plan, check_pages};
-use crate::evidence::{Files, Journal};
+use crate::evidence::{Files, Journal, Objection};
 use crate::layout::{DataDir, unusable};
 
 #[derive(Debug)]
@@ -120,8 +120,10 @@ fn check_repair_journal(fs: &DynFs, dir: &DataDir) -> Result<Option<String>, Sta
         let path = path.display();
         return Ok(Some(format!("ignored the corrupt repair journal {path}")));
     }
-    if let Some(what) = journal.objection() {
-        let what = what.to_owned();
+    // A recovery can accept outvoted data, so that is for the caller to judge.
+    let objection = Objection::with_journal(fs, dir, &journal)?;
+    if let Some(objection) = objection.filter(|it| *it != Objection::Outvoted) {
+        let what = objection.refusal();
         return Err(StartError::Mismatch { path, what });
     }
     let finding = journal.pending.map(|_| &journal.cause);

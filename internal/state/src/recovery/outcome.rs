@@ -28,7 +28,7 @@ pub struct Recovered {
     pub cluster_id: Option<u64>,
     /// The HashKV of the result. Only a trial restore computes it.
     pub hash: Option<u32>,
-    /// The revisions at which a trial restore matched a hash of the live member.
+    /// The revisions at which the replay matched a hash of the live member.
     pub matched_revisions: Vec<i64>,
     /// Limits of the result that the operator must know.
     pub warnings: Vec<String>,

@@ -35,22 +35,20 @@ struct ExtraState<'a> {
     v2: &'a serde_json::value::RawValue,
 }
 
-/// Creates `dir/db` with the state at the chain's target.
+/// Creates `dir/db` with the state at the chain's target. Fails if that contradicts a hash that a member recorded.
 pub(super) fn replay(
     fs: &DynFs,
     dir: &Path,
     chain: &mut Chain,
-    check_hashes: bool,
+    hashes_result: bool,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Replayed, ReplayError> {
     let mut base = chain.fetch_base(fs, &dir.join(DB), progress)?;
     let mut applier = open(fs, dir, Some(&base), false)?;
-    if !check_hashes {
-        base.checkpoints.clear();
-    }
     let mut recovered = apply_chain(&mut applier, chain, &mut base, progress)?;
     let store = &applier.parts.store;
-    if check_hashes {
+    recovered.warnings.extend(chain.doubt());
+    if hashes_result {
         recovered.hash = Some(store.hash_kv(0).map_err(StartError::from)?.hash);
     }
     store.close().map_err(StartError::from)?;
@@ -168,7 +166,8 @@ fn compare_hashes(
             return Err(diverged(
                 recovered,
                 format!(
-                    "the hash at revision {} is {hash}, but the member's was {}",
+                    "the hash at revision {} is {hash}, but the member's was {}. If the members had different data, move the \
+                     wrong member's timelines out of the archive",
                     live.revision, live.hash
                 ),
             ));

@@ -8,6 +8,7 @@ use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
 use varve_state::StartError;
 use varve_state::database::{Database, EngineOptions};
+use varve_state::directory::evidence::Objection;
 use varve_state::directory::layout::DataDir;
 use varve_vfs::RealFs;
 
@@ -93,6 +94,16 @@ fn inspect(config: &mut Config, report: &mut Report) -> Result<DryRun, StartErro
             "the data directory belongs to member {:?}, but --name is {:?}; check --data-dir",
             stored.name, config.name
         ));
+    }
+    // Only a warning, because the cluster needs this member's vote during an upgrade.
+    if let Some(outvoted @ Objection::Outvoted) = Objection::find(&RealFs::shared(), &dir)? {
+        report.warning(if config.force_new_cluster {
+            format!(
+                "{outvoted}; --force-new-cluster overrides that, and would serve this member's data"
+            )
+        } else {
+            format!("{outvoted}, so it would vote but serve no clients; see 'varveutl repair'")
+        });
     }
     if found.has_alarm {
         report.warning("the cluster has an active alarm; see 'varvectl alarm list'");

@@ -28,7 +28,7 @@ impl Archive {
             revision: r.gauge("varve_archive_restorable_revision", "Revision of the newest verified recovery point, or 0 if there is none."),
             competing: r.gauge("varve_archive_competing_histories", "Other current histories in the archive that this member has written, or that a restore split from its own."),
             foreign: r.gauge("varve_archive_foreign_histories", "Current histories in the archive that have another cluster ID."),
-            paused: r.gauges("varve_archive_paused", "Whether the member withholds uploads, because it lacks the archive's key (encryption) or needs the space (disk_space).", &["reason"]),
+            paused: r.gauges("varve_archive_paused", "Whether the member withholds uploads, because it lacks the archive's key (encryption), needs the space (disk_space) or has other data than a quorum (outvoted).", &["reason"]),
             failures: r.counter("varve_archive_failures_total", "Failed archive uploads, verifications and deletions."),
             health: Mutex::default(),
         }
@@ -47,6 +47,7 @@ impl Archive {
             for (label, reason) in [
                 ("encryption", Pause::Encryption),
                 ("disk_space", Pause::DiskSpace),
+                ("outvoted", Pause::Outvoted),
             ] {
                 let paused = self.paused.with_label_values(&[label]);
                 paused.set(health.is_paused(reason).into());

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use varve_state::StartError;
-use varve_state::directory::evidence::StoredState;
+use varve_state::directory::evidence::{Objection, StoredState};
 use varve_state::directory::layout::unusable;
 use varve_state::directory::side_file::SideFile;
 
@@ -46,6 +46,11 @@ impl Repair<'_> {
     pub(crate) fn record_force(&self) -> Result<(), StartError> {
         if !self.config.force_new_cluster {
             return Ok(());
+        }
+        if Objection::find(&self.fs, &self.dir)? == Some(Objection::Outvoted) {
+            tracing::warn!(
+                "a quorum has outvoted this member's data; force-new-cluster overrides that, and the new cluster serves it"
+            );
         }
         let path = self.dir.forced();
         if self.fs.exists(&path).map_err(unusable(&path))? {

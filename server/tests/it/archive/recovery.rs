@@ -37,7 +37,7 @@ pub(crate) fn put_verified(server: &Server, key: &str) -> i64 {
     revision
 }
 
-fn wait_verified(group: &Group, seat: usize, revision: u64) {
+pub(super) fn wait_verified(group: &Group, seat: usize, revision: u64) {
     let line = format!("\nvarve_archive_restorable_revision {revision}\n");
     wait_for("a verified point", || {
         group.seats[seat].metrics()?.contains(&line).then_some(())
@@ -310,5 +310,11 @@ fn verify_fails_if_the_hash_differs_from_the_members() {
         std::fs::write(path, state.to_string()).unwrap();
     }
     let error = utl(&[], &["archive", "verify", "--from", &url_of(&archive)]).unwrap_err();
+    assert!(error.contains("but the member's was 1"), "{error}");
+    let (url, target) = (url_of(&archive), scratch());
+    let data_dir = format!("--data-dir={}/data", target.path().display());
+    let error = utl(&[], &["restore", "--from", &url, &data_dir]).unwrap_err();
+    assert!(error.contains("but the member's was 1"), "{error}");
+    let error = super::outvoted::recover(&url, &[]).unwrap_err();
     assert!(error.contains("but the member's was 1"), "{error}");
 }

@@ -63,7 +63,7 @@ impl<'a> Assessment<'a> {
             unleased_keys: Vec::new(),
             auth_enabled: was_enabled.is_some_and(|value| value[..] == [1]) && !disable_auth,
             wal_enables_auth: false,
-            doubts: Vec::new(),
+            doubts: Vec::from_iter(input.db.doubt()),
             warnings: Vec::new(),
             recovered,
         };

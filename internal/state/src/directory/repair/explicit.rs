@@ -9,7 +9,7 @@ use crate::database::check_received;
 use crate::directory::advice::{self, Advice, Subject};
 use crate::directory::plan;
 use crate::evidence::{
-    Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Owner, Pairing,
+    Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Objection, Owner, Pairing,
     StoredState, snapshot_files,
 };
 use crate::read_only::ReadOnlyFs;
@@ -67,7 +67,11 @@ impl Files {
         let mut is_unusable =
             local.log == Log::Foreign || !matches!(local.database, Db::Empty | Db::Intact);
         let mut advice = NOT_A_DATABASE.to_owned();
-        let remedy = if found.journal.installing.is_some() || found.journal.abandoning {
+        let objection = Objection::with_journal(&self.fs, &self.dir, &found.journal)?;
+        let remedy = if matches!(
+            objection,
+            Some(Objection::Installing | Objection::Abandoning)
+        ) {
             problem = Some("a repair was interrupted".to_owned());
             Remedy::Finish
         } else {
@@ -90,6 +94,12 @@ impl Files {
                     problem = Some(error.to_string());
                 }
                 _ => {}
+            }
+            if let Some(outvoted) = objection
+                && (problem.is_none() || local.finding == Finding::Outvoted)
+            {
+                problem.get_or_insert_with(|| outvoted.to_string());
+                is_unusable = true;
             }
             match problem {
                 None => Remedy::Nothing,
@@ -208,7 +218,7 @@ impl Files {
                 cause: plan.problem.unwrap_or_default(),
                 owner: Owner::of(&found.scan),
                 is_approved: true,
-                is_outvoted: false,
+                is_outvoted: found.local.finding == Finding::Outvoted,
                 durable_index: 0,
                 ..found.journal
             }),

@@ -53,7 +53,7 @@ impl Source {
         let history = chain.history();
         self.cluster_id = parse(&history.cluster_id);
         self.loses_v2_keys = history.timelines.iter().any(|it| it.version == 1);
-        self.bytes = chain.base_bytes();
+        (self.bytes, self.doubt) = (chain.base_bytes(), chain.doubt());
         let name = format!(
             "history {} of cluster {}",
             history.name,

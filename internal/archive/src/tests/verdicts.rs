@@ -1,0 +1,107 @@
+//! The bases of a member that a quorum has outvoted.
+use super::*;
+
+/// Starts a member whose state has `X` for its first entry, `a`, and archives that state.
+fn forged(site: &Site) -> Member {
+    let member = site.fresh("");
+    member.apply("a");
+    "X".clone_into(&mut member.toy.entries.lock()[0]);
+    member.write("bc");
+    member
+}
+
+fn outvote(member: &Member) {
+    member.toy.is_outvoted.store(true, Relaxed);
+    member.idle(2);
+}
+
+fn repaired(member: &Member) -> DataDir {
+    let mut dir = member.copy();
+    "a".clone_into(&mut dir.entries[0]);
+    dir
+}
+
+fn accept(site: &Site, member: &Member) -> Result<String> {
+    let name = format!("{}.outvoted", member.archiver.timeline());
+    site.restore(Target::Latest, Some(&name))
+}
+
+#[test]
+fn an_outvoted_base_is_restored_only_by_its_own_name() {
+    let site = Site::new();
+    let member = forged(&site);
+    assert_eq!(site.latest(), "Xbc");
+    assert!(accept(&site, &member).is_err());
+    outvote(&member);
+    member.write("d");
+    assert!(member.archiver.health().is_paused(Pause::Outvoted));
+    assert_eq!(member.restorable(), None);
+    let name = format!("{}.outvoted", member.archiver.timeline());
+    site.assert_fails(Target::Latest, &format!("--timeline {name}"));
+    // Automatic restores and repairs pass the history's name.
+    let history = site.archive().histories().remove(0);
+    assert!(history.ranges.is_empty());
+    assert!(site.restore(Target::Latest, Some(&history.name)).is_err());
+    assert_eq!(accept(&site, &member).unwrap(), "Xbcd");
+    let chain = site.archive().plan(Target::Latest, Some(&name)).unwrap();
+    assert_eq!(chain.history().name, name);
+    assert!(chain.doubt().is_some());
+}
+
+#[test]
+fn its_entries_continue_an_older_base_of_another_member() {
+    let mut site = Site::new();
+    site.fresh("a").idle(2);
+    site.writer = Writer::new(1, 2, "b", "token");
+    let member = forged(&site);
+    assert_eq!(site.latest(), "Xbc");
+    outvote(&member);
+    member.write("d");
+    assert_eq!(site.latest(), "abcd");
+    assert_eq!(accept(&site, &member).unwrap(), "Xbcd");
+}
+
+#[test]
+fn a_verdict_covers_earlier_runs_and_ends_with_a_new_base() {
+    let site = Site::new();
+    let member = site.start(forged(&site).copy(), "d");
+    outvote(&member);
+    site.assert_fails(Target::Latest, "no usable base");
+    "a".clone_into(&mut member.toy.entries.lock()[0]);
+    member.toy.is_outvoted.store(false, Relaxed);
+    member.write("ef");
+    assert!(!member.archiver.health().is_paused(Pause::Outvoted));
+    assert_eq!(member.restorable(), Some(6));
+    assert_eq!(site.latest(), "abcdef");
+
+    site.start(member.copy(), "gh");
+    assert_eq!(site.restore(Target::Index(6), None).unwrap(), "abcdef");
+    site.assert_fails(Target::Index(4), "differed from a quorum's");
+}
+
+#[test]
+fn a_member_that_stops_without_a_quorum_still_reports_its_verdict() {
+    let site = Site::new();
+    let member = forged(&site);
+    member.toy.is_partitioned.store(true, Relaxed);
+    member.toy.is_outvoted.store(true, Relaxed);
+    member.archiver.flush().unwrap();
+    site.assert_fails(Target::Latest, "no usable base");
+}
+
+#[test]
+fn the_next_run_reports_a_verdict_that_the_archive_has_missed() {
+    for is_seen in [false, true] {
+        let site = Site::new();
+        let member = forged(&site);
+        if is_seen {
+            member.toy.is_outvoted.store(true, Relaxed);
+            member.archiver.step(Task::Base).unwrap_err();
+        } else {
+            note_verdict(&member.disk.shared(), Path::new("/")).unwrap();
+        }
+        site.start(repaired(&member), "de");
+        assert_eq!(site.latest(), "abcde");
+        site.assert_fails(Target::Index(3), "differed from a quorum's");
+    }
+}
