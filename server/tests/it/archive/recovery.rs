@@ -315,6 +315,6 @@ fn verify_fails_if_the_hash_differs_from_the_members() {
     let data_dir = format!("--data-dir={}/data", target.path().display());
     let error = utl(&[], &["restore", "--from", &url, &data_dir]).unwrap_err();
     assert!(error.contains("but the member's was 1"), "{error}");
-    let error = super::outvoted::recover(&url, &[]).unwrap_err();
+    let error = outvoted::recover(&url, &[]).unwrap_err();
     assert!(error.contains("but the member's was 1"), "{error}");
 }
