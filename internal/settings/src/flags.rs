@@ -330,7 +330,7 @@ settings! {
 
     "Unsafe" {
         /// Remove all other members and start a single-member cluster from this data directory, to recover from quorum
-        /// loss. A repeat is refused once members have joined
+        /// loss. Refused while the others have a quorum, and if repeated after members have joined
         force_new_cluster: bool = "false", BOOL;
         /// Disable fsync. A power failure or OS crash can lose data
         unsafe_no_fsync: bool = "false", BOOL;
