@@ -1,5 +1,6 @@
 //! Leases, and what keeps them alive.
 mod hub;
+mod streams;
 
 use std::sync::Arc;
 

@@ -1,19 +1,18 @@
 //! Keeps leases alive: one stream and one task for all leases of a client.
 //!
 //! Source of the times: etcd `client/v3/lease.go`.
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use varve_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use varve_proto::prost::Message as _;
+use varve_proto::etcdserverpb::LeaseKeepAliveResponse;
 
+use super::streams::{Event, Streams};
 use crate::error::Error;
 use crate::rpc::calls::{Calls, Metadata};
 use crate::rpc::status::Status;
-use crate::rpc::stream::Stream;
 
 /// How often is looked whether a lease is due, and the pause before a new stream.
 const TICK: Duration = Duration::from_millis(500);
@@ -22,6 +21,9 @@ const GRACE: Duration = Duration::from_secs(1);
 /// The bounds of the sum. The upper one prevents an overflow.
 const SHORTEST_WAIT: Duration = Duration::from_secs(6);
 const LONGEST_WAIT: Duration = Duration::from_hours(24);
+/// A renewal is repeated on other streams after a tenth of the TTL without any response, within these bounds.
+const SHORTEST_SILENCE: Duration = Duration::from_millis(250);
+const LONGEST_SILENCE: Duration = Duration::from_secs(2);
 
 /// What is known of a lease.
 #[derive(Clone, Debug)]
@@ -44,8 +46,12 @@ struct Kept {
     owners: Vec<Keep>,
     /// When the last response arrived.
     last: Option<Instant>,
-    /// When each pending request was sent. The server responds in order.
-    asked: VecDeque<Instant>,
+    /// Earlier requests were for owners that are gone.
+    added: Instant,
+    /// Whether a request was sent since the last response.
+    is_asked: bool,
+    /// How long a request waits on a silent stream before it is repeated on others.
+    patience: Duration,
     /// When the next request is due.
     due: Instant,
     /// When the lease has expired for all that is known here.
@@ -84,9 +90,10 @@ pub(crate) async fn run(
         };
         let status = match &token {
             Ok(token) => {
-                let path = "/etcdserverpb.Lease/LeaseKeepAlive";
-                let mut stream = Stream::new(&calls, path, token.clone(), &metadata);
-                serve(&mut stream, &mut leases, &mut commands, &mut ticks, wait).await
+                let mut streams = Streams::new(&calls, &metadata, token.clone());
+                let end = serve(&mut streams, &mut leases, &mut commands, &mut ticks, wait).await;
+                postpone_first_pending(&streams, &mut leases);
+                end
             }
             Err(failure) => Some(failure.status.clone()),
         };
@@ -94,7 +101,6 @@ pub(crate) async fn run(
             continue;
         };
         tracing::debug!(error = %status, "lease keepalive stream failed; reconnecting");
-        postpone_first_pending(&mut leases);
         let token = token.ok().flatten();
         if !calls.renews(&status, token.as_ref(), &metadata) {
             ticks.tick().await;
@@ -102,7 +108,7 @@ pub(crate) async fn run(
         bury(&mut leases);
         // What was asked on the old stream has no answer.
         for kept in leases.values_mut() {
-            kept.asked.clear();
+            kept.is_asked = false;
             kept.due = Instant::now();
         }
     }
@@ -110,10 +116,10 @@ pub(crate) async fn run(
 
 /// A server ends the stream at a lease that the user may not renew, and ignores later requests. Sending that lease
 /// last on the next stream keeps the others alive.
-fn postpone_first_pending(leases: &mut HashMap<i64, Kept>) {
-    let pending = leases.iter_mut().filter(|(_, kept)| !kept.asked.is_empty());
-    let first = pending.min_by_key(|(id, kept)| (kept.asked.front().copied(), kept.failures, **id));
-    if let Some((_, kept)) = first {
+fn postpone_first_pending(streams: &Streams<'_>, leases: &mut HashMap<i64, Kept>) {
+    let order = |(id, sent)| Some((sent, leases.get(&id)?.failures, id));
+    let first = streams.pending().filter_map(order).min();
+    if let Some(kept) = first.and_then(|(_, _, id)| leases.get_mut(&id)) {
         kept.failures += 1;
     }
 }
@@ -138,19 +144,19 @@ async fn expire(
 
 /// `None` once there is no lease left, else how the stream ended.
 async fn serve(
-    stream: &mut Stream,
+    streams: &mut Streams<'_>,
     leases: &mut HashMap<i64, Kept>,
     commands: &mut mpsc::UnboundedReceiver<Keep>,
     ticks: &mut tokio::time::Interval,
     wait: Duration,
 ) -> Option<Status> {
-    ask(stream, leases);
+    ask(streams, leases);
     while !leases.is_empty() {
         tokio::select! {
             keep = commands.recv() => match keep {
                 Some(keep) => {
                     add(leases, keep, wait);
-                    ask(stream, leases);
+                    ask(streams, leases);
                 }
                 None => {
                     // The last owner is gone.
@@ -160,15 +166,25 @@ async fn serve(
             },
             _ = ticks.tick() => {
                 bury(leases);
-                ask(stream, leases);
+                ask(streams, leases);
+                repeat_overdue(streams, leases);
             }
-            answer = stream.next() => match answer {
-                Ok(Some(answer)) => match LeaseKeepAliveResponse::decode(answer) {
-                    Ok(answer) => hear(leases, answer),
-                    Err(error) => return Some(Status::unavailable(error.to_string())),
-                },
-                Ok(None) => return Some(Status::unavailable("the server closed the stream")),
-                Err(failure) => return Some(failure.status),
+            event = streams.next() => match event {
+                Event::Response { response, sent, has_moved } => {
+                    hear(leases, response, sent);
+                    if has_moved {
+                        for kept in leases.values_mut().filter(|kept| kept.is_asked) {
+                            kept.due = Instant::now();
+                        }
+                        ask(streams, leases);
+                    }
+                }
+                Event::SpareFailed(id) => {
+                    if let Some(kept) = leases.get_mut(&id) {
+                        kept.failures += 1;
+                    }
+                }
+                Event::Failed(status) => return Some(status),
             },
         }
     }
@@ -185,35 +201,50 @@ fn add(leases: &mut HashMap<i64, Kept>, keep: Keep, wait: Duration) {
     let kept = leases.entry(keep.lease).or_insert_with(|| Kept {
         owners: Vec::new(),
         last: None,
-        asked: VecDeque::new(),
+        added: now,
+        is_asked: false,
+        patience: SHORTEST_SILENCE,
         due: now,
         dead: now + wait,
         failures: 0,
     });
     // A new owner needs a new response, because the lease may have been revoked since the last one. However many
     // owners there are, the server is asked twice a second at most.
-    if kept.asked.is_empty() {
+    if !kept.is_asked {
         kept.due = kept.due.min(kept.last.map_or(now, |last| last + TICK));
     }
     kept.owners.push(keep);
 }
 
 /// Asks for every lease that is due.
-fn ask(stream: &mut Stream, leases: &mut HashMap<i64, Kept>) {
+fn ask(streams: &mut Streams<'_>, leases: &mut HashMap<i64, Kept>) {
     let now = Instant::now();
     let due = leases.iter_mut().filter(|(_, kept)| kept.due <= now);
     let mut due: Vec<_> = due.collect();
     due.sort_unstable_by_key(|(id, kept)| (kept.failures, **id));
     for (&id, kept) in due {
-        stream.send(&LeaseKeepAliveRequest { id });
-        kept.asked.push_back(now);
+        streams.send(id, now);
+        kept.is_asked = true;
         // The answer says when the next one is; without one it is asked for again.
         kept.due = now + TICK;
     }
 }
 
-fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
-    let Some(kept) = leases.get_mut(&answer.id) else {
+/// A hung member keeps its connection open for longer than a lease lasts. One renewal finds a member that responds.
+fn repeat_overdue(streams: &mut Streams<'_>, leases: &HashMap<i64, Kept>) {
+    let overdue = streams.pending().filter_map(|(id, sent)| {
+        let kept = leases.get(&id)?;
+        let is_overdue = sent.max(streams.quiet_since()).elapsed() >= kept.patience;
+        is_overdue.then_some((kept.failures, kept.dead, id))
+    });
+    if let Some((_, _, id)) = overdue.min() {
+        streams.repeat(id);
+    }
+}
+
+/// Takes the response to the request that was sent at `sent`.
+fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse, sent: Instant) {
+    let Some(kept) = leases.get_mut(&answer.id).filter(|kept| kept.added <= sent) else {
         return;
     };
     let Ok(ttl @ 1..) = u64::try_from(answer.ttl) else {
@@ -227,13 +258,12 @@ fn hear(leases: &mut HashMap<i64, Kept>, answer: LeaseKeepAliveResponse) {
         return;
     }
     kept.last = Some(now);
-    kept.failures = 0;
+    (kept.failures, kept.is_asked) = (0, false);
+    kept.patience = (ttl / 10).clamp(SHORTEST_SILENCE, LONGEST_SILENCE);
     // The server counts from when it got the request, which is not before it was sent.
-    if let Some(sent) = kept.asked.pop_front() {
-        kept.dead = sent + ttl;
-        // Requests are sent on ticks, so this selects the nearest one.
-        kept.due = sent + (ttl / 3).saturating_sub(TICK / 2);
-    }
+    kept.dead = sent + ttl;
+    // Requests are sent on ticks, so this selects the nearest one.
+    kept.due = sent + (ttl / 3).saturating_sub(TICK / 2);
     for owner in &kept.owners {
         owner.beats.send_replace(Beat::Alive(answer, kept.dead));
     }
@@ -295,7 +325,9 @@ mod tests {
             id: 1,
             ttl: 60,
         };
-        hear(&mut leases, response);
+        hear(&mut leases, response, Instant::now() - TICK);
+        assert!(matches!(*new.borrow(), Beat::Waiting));
+        hear(&mut leases, response, Instant::now());
         assert!(matches!(*old.borrow(), Beat::Gone));
         assert!(matches!(*new.borrow(), Beat::Alive(..)));
     }
@@ -308,13 +340,12 @@ mod tests {
             add(&mut leases, keep(beats), SHORTEST_WAIT);
             assert!(matches!(*owner.borrow(), Beat::Waiting));
             assert!(leases[&1].due <= Instant::now() + TICK);
-            leases.get_mut(&1).unwrap().asked.push_back(Instant::now());
             let response = LeaseKeepAliveResponse {
                 header: None,
                 id: 1,
                 ttl: 60,
             };
-            hear(&mut leases, response);
+            hear(&mut leases, response, Instant::now());
             assert!(matches!(*owner.borrow(), Beat::Alive(..)));
         }
     }
@@ -326,7 +357,6 @@ mod tests {
         add(&mut leases, keep(beats), SHORTEST_WAIT);
         let ttl = Duration::from_secs(3);
         let sent = [Instant::now(), Instant::now() + TICK];
-        leases.get_mut(&1).unwrap().asked.extend(sent);
         tokio::time::advance(Duration::from_millis(1900)).await;
         for sent in sent {
             let response = LeaseKeepAliveResponse {
@@ -334,7 +364,7 @@ mod tests {
                 id: 1,
                 ttl: 3,
             };
-            hear(&mut leases, response);
+            hear(&mut leases, response, sent);
             assert_eq!(leases[&1].dead, sent + ttl);
             assert!(leases[&1].due <= sent + ttl / 3);
         }

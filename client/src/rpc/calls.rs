@@ -171,6 +171,12 @@ impl Calls {
         Ok(Arc::new(calls))
     }
 
+    /// Calls to each endpoint alone, on its existing connection.
+    pub(crate) fn each_endpoint(self: &Arc<Self>) -> Vec<Arc<Self>> {
+        let only = |link| Arc::new(self.with_links(Links::from_list([link].into())));
+        self.links.all().iter().cloned().map(only).collect()
+    }
+
     fn with_links(self: &Arc<Self>, links: Links) -> Self {
         Self {
             links,

@@ -44,6 +44,16 @@ impl Stream {
         Self(State::Opening(Box::pin(opening), Vec::new()))
     }
 
+    /// Like [`Self::new`], but first logs in if the client has no token.
+    pub(crate) fn after_login(calls: Arc<Calls>, path: &'static str, metadata: &Metadata) -> Self {
+        let metadata = metadata.clone();
+        let opening = async move {
+            let token = calls.token(&metadata).await?;
+            calls.stream(path, token.as_ref(), &metadata).await
+        };
+        Self(State::Opening(Box::pin(opening), Vec::new()))
+    }
+
     /// Sends a message. That the stream has ended shows in [`Self::next`].
     pub(crate) fn send(&mut self, message: &impl Message) {
         let message = wire::encode(message);

@@ -76,3 +76,30 @@ fn a_member_without_a_leader_ends_the_keep_alive_stream() {
         }
     });
 }
+
+/// Each member has a client whose stream is on it, so this covers a hung follower and a hung leader alike.
+fn a_lease_outlives_a_hung_member(server: &Path) {
+    with_processes(server, 3, &[], async |cluster: Cluster| {
+        let urls = cluster.urls();
+        let mut kept = Vec::new();
+        for url in &urls {
+            let client = varve_client::Client::new(&cluster.config()).unwrap();
+            client.set_endpoints(std::slice::from_ref(url)).unwrap();
+            let grant = LeaseGrantRequest {
+                ttl: 8,
+                ..Default::default()
+            };
+            let mut lease = client.keep_alive(client.lease_grant(grant).await.unwrap().id);
+            lease.next().await.unwrap();
+            client.set_endpoints(&urls).unwrap();
+            kept.push((client, lease));
+        }
+        cluster.freeze(0);
+        for (_, lease) in &mut kept {
+            for _ in 0..2 {
+                assert_eq!(lease.next().await.unwrap().ttl, 8);
+            }
+        }
+    });
+}
+test_each_server!(a_lease_outlives_a_hung_member);
