@@ -21,8 +21,8 @@ use varve_state::directory::read_only::ReadOnlyFs;
 use varve_vfs::{OpenOptions, RealFs};
 
 use super::bootstrap::{self, Opening};
-use super::repair::survey::Offline;
-use super::repair::{HttpNetwork, Repair};
+use super::repair::survey::{Network, Offline};
+use super::repair::{Asker, HttpNetwork, Repair};
 use super::replica::{self, Stored};
 use super::{Storage, peer_access, release};
 use crate::config::{Config, EngineKind};
@@ -165,14 +165,16 @@ pub(crate) fn recovery(
 ) -> Result<Option<String>, StartError> {
     let mut repair = Repair::new(config, &Storage::default());
     repair.files = repair.dry_run()?;
-    repair.refuse_repeated_force()?;
     // The dry run has already been repeated.
     let failures = if failure.is_some() { 2 } else { 0 };
-    let Some(mut case) = repair.examine(failure, failures)? else {
-        return Ok(None);
+    let case = repair.examine(failure, failures)?;
+    let is_ordinary = case.is_none() && !config.force_new_cluster;
+    let preview = |network: &dyn Network| {
+        repair.check_force(network, Asker::Preflight)?;
+        case.map_or(Ok(None), |mut case| repair.preview(&mut case, network))
     };
-    if offline {
-        return repair.preview(&mut case, &Offline);
+    if offline || is_ordinary {
+        return preview(&Offline);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(1)
@@ -183,10 +185,7 @@ pub(crate) fn recovery(
     })?;
     let idle = |_| Box::pin(std::future::pending()) as _;
     let (_, _, client) = peer_access(config)?;
-    repair.preview(
-        &mut case,
-        &HttpNetwork::new(&repair, client, runtime.handle(), &idle),
-    )
+    preview(&HttpNetwork::new(&repair, client, runtime.handle(), &idle))
 }
 
 impl DryRun {

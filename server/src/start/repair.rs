@@ -26,6 +26,7 @@ use varve_state::directory::layout::DataDir;
 
 pub(crate) use self::execute::Recovered;
 pub(crate) use self::findings::Ended;
+pub(crate) use self::forced::Asker;
 #[cfg(feature = "stepped")]
 pub(crate) use self::network::Wait;
 pub(crate) use self::network::{HttpNetwork, listed_as};

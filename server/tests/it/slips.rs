@@ -1,12 +1,15 @@
 //! One slip of the operator loses no acknowledged write.
 use std::process::Command;
 
+use varve_testkit::Signal;
+
 use crate::cluster::group::{Group, etcd, wait_for};
 use crate::harness::{PEER_PORT, Program, binary, require_varve};
 
 const ALL: [usize; 3] = [0, 1, 2];
 const ABSTAINS: &str = "does not vote until it has caught up";
 const REFUSAL: &str = "force-new-cluster has been set since an earlier start";
+const HAS_QUORUM: &str = "are running with a quorum";
 
 fn group(programs: Vec<Program>) -> Group {
     require_varve();
@@ -107,15 +110,11 @@ fn a_wiped_member_elects_no_stale_etcd() {
     write_survives_a_wipe(&etcd().unwrap(), "new");
 }
 
-/// The restore gives it the IDs and the first entries of a bootstrap, which has none of the restored keys.
-fn restored_keys_survive_a_wipe(peer: &Program) {
-    let mut group = group(vec![peer.clone(), binary(), peer.clone()]);
-    group.start_all();
-    group.ctl(&[1], &["put", "k", "restored"]);
+fn restore_all(group: &mut Group) {
     let backup = group.dir.path().join("backup");
     group.ctl(&[1], &["snapshot", "save", backup.to_str().unwrap()]);
     for seat in ALL {
-        wipe(&mut group, seat);
+        wipe(group, seat);
         let seat = &group.seats[seat];
         let restore = Command::new(varve_testkit::program("varveutl"))
             .args(["snapshot", "restore", "--initial-cluster-token=tkn"])
@@ -128,6 +127,14 @@ fn restored_keys_survive_a_wipe(peer: &Program) {
             .unwrap();
         assert!(restore.status.success(), "{restore:?}");
     }
+}
+
+/// The restore gives it the IDs and the first entries of a bootstrap, which has none of the restored keys.
+fn restored_keys_survive_a_wipe(peer: &Program) {
+    let mut group = group(vec![peer.clone(), binary(), peer.clone()]);
+    group.start_all();
+    group.ctl(&[1], &["put", "k", "restored"]);
+    restore_all(&mut group);
     group.start_all();
     wipe(&mut group, 1);
     group.seats[0].stop();
@@ -252,4 +259,95 @@ fn a_force_at_the_first_start_does_not_act_at_the_second() {
     std::fs::remove_file(group.seats[0].data_dir.join("member/forced")).unwrap();
     group.restart(0);
     assert_eq!(members(&group), 1);
+}
+
+fn assert_yields_to_quorum(group: &mut Group) {
+    let before = logged(group, 0, HAS_QUORUM);
+    group.start(0, &ALL, "new");
+    assert!(!group.seats[0].wait_end().success());
+    assert!(logged(group, 0, HAS_QUORUM) > before);
+}
+
+/// The directory has no record of the setting, as after an upgrade.
+fn force_is_refused_beside_a_quorum(peer: &Program) {
+    let mut group = group(vec![binary(), peer.clone(), peer.clone()]);
+    group.start_all();
+    group.wait_version("3.");
+    group.ctl_at_last(&ALL, &["move-leader", &group.id(0, 0)]);
+    let preflight = |group: &Group| {
+        let seat = &group.seats[0];
+        let report = Command::new(binary().path)
+            .args(["preflight", "--force-new-cluster", "--name=m0"])
+            .args(["--initial-advertise-peer-urls", &seat.peer_url()])
+            .args(["--listen-client-urls", &seat.client_url()])
+            .args(["--advertise-client-urls", &seat.client_url()])
+            .args(["--listen-peer-urls", &seat.peer_url(), "--data-dir"])
+            .arg(&seat.data_dir)
+            .output();
+        String::from_utf8(report.unwrap().stdout).unwrap()
+    };
+    assert!(preflight(&group).contains(HAS_QUORUM));
+
+    // The others have yet to elect a leader.
+    group.seats[0].kill();
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    assert_yields_to_quorum(&mut group);
+    group.ctl_at_last(&[1], &["put", "k", "acknowledged"]);
+    assert!(preflight(&group).contains(HAS_QUORUM));
+    let outdated = format!("http://{}:1", group.seats[0].address);
+    let outdated = format!("--initial-advertise-peer-urls={outdated}");
+    group.seats[0].flags.push(outdated);
+    assert_yields_to_quorum(&mut group);
+    group.seats[0].flags.clear();
+    group.restart(0);
+    assert_eq!(value(&group, 0), "acknowledged");
+
+    // One running member is no quorum, and a frozen one does not block the start.
+    group.seats[0].stop();
+    group.seats[2].signal(Signal::STOP);
+    assert!(!preflight(&group).contains(HAS_QUORUM));
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    group.restart(0);
+    assert_eq!(members(&group), 1);
+}
+
+#[test]
+fn a_force_is_refused_beside_a_quorum() {
+    force_is_refused_beside_a_quorum(&binary());
+}
+
+#[test]
+#[ignore = "needs etcd 3.5.1 (VARVE_ETCD_DIR)"]
+fn a_force_is_refused_beside_a_quorum_of_etcd() {
+    force_is_refused_beside_a_quorum(&etcd().unwrap());
+}
+
+#[test]
+fn a_force_is_refused_after_a_restore_of_all_members() {
+    let mut group = group(vec![binary(); 3]);
+    group.start_all();
+    restore_all(&mut group);
+    group.start(1, &ALL, "new");
+    group.start(2, &ALL, "new");
+    group.ctl_at_last(&[1], &["put", "k", "acknowledged"]);
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    assert_yields_to_quorum(&mut group);
+    group.seats[0].flags.clear();
+    group.restart(0);
+    assert_eq!(value(&group, 0), "acknowledged");
+}
+
+#[test]
+fn a_copy_at_another_address_is_forced_beside_its_cluster() {
+    let mut group = group(vec![binary(); 3]);
+    group.start_all();
+    group.ctl(&[0], &["put", "k", "copied"]);
+    group.seats[0].stop();
+    let copy = group.add_seat(binary());
+    std::fs::rename(&group.seats[0].data_dir, &group.seats[copy].data_dir).unwrap();
+    group.seats[copy].flags = vec!["--force-new-cluster".into()];
+    group.start(copy, &[copy], "new");
+    assert_eq!(value(&group, copy), "copied");
+    group.ctl_at_last(&[1], &["put", "k", "acknowledged"]);
+    assert_eq!(value(&group, copy), "copied");
 }

@@ -227,7 +227,13 @@ impl World {
         self.take_over_disk(name)?;
         let member = self.member(name);
         (member.config.force, member.forcing) = (true, Some(keep_flag));
-        self.start(name)?;
+        // The start is refused if it reaches a quorum.
+        let mut awake = former.clone();
+        awake.retain(|other| self.members[other].is_awake());
+        awake.iter().try_for_each(|other| self.freeze(*other))?;
+        let started = self.start(name);
+        self.launch_all(&awake)?;
+        started?;
         self.observe()?;
         former.retain(|other| *other != name && others == Others::AddedAgain);
         former

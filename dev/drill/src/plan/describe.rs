@@ -214,7 +214,7 @@ impl Display for Step {
             } => format!(
                 "{} {member} with --force-new-cluster, and {}{}",
                 match others {
-                    Others::LeftRunning => "While the other members run, restart",
+                    Others::LeftRunning => "While the other members are briefly frozen, restart",
                     _ => "Stop the cluster, start",
                 },
                 flag(keep_flag),

@@ -1,24 +1,68 @@
-//! The file `member/forced`, which keeps a forgotten `--force-new-cluster` from acting on a cluster that has grown again.
+//! Keeps a forgotten `--force-new-cluster` from removing members that may have writes that this one lacks.
 //!
-//! It lists the other members at the first start with the setting, and is durable before that start changes the WAL. Later
-//! starts may remove only those, so one that crashed can be repeated. A start without the setting deletes the file.
+//! A forced start is refused while those members have a [`quorum`]. For a start that reaches none of them, the file
+//! `member/forced` lists the other members at the first start with the setting, and is durable before that start changes the WAL.
+//! Later starts may remove only those, so one that crashed can be repeated. A start without the setting deletes the file.
+mod quorum;
+
 use std::collections::BTreeSet;
 
 use varve_state::StartError;
-use varve_state::directory::evidence::{Objection, StoredState};
+use varve_state::directory::evidence::{Examination, Objection, StoredState};
 use varve_state::directory::layout::unusable;
 use varve_state::directory::side_file::SideFile;
 
+pub(crate) use self::quorum::Asker;
+use self::quorum::Responses;
 use super::Repair;
+use super::survey::Network;
 use crate::seeded::RecoveryBug;
 use crate::start::advice;
 
 impl Repair<'_> {
     /// # Errors
-    /// This start would remove a member that has joined since the setting was first used.
-    pub(crate) fn refuse_repeated_force(&self) -> Result<(), StartError> {
+    /// This start would remove members that have a quorum, or that have joined since the setting was first used.
+    pub(crate) fn check_force(
+        &self,
+        network: &dyn Network,
+        asker: Asker,
+    ) -> Result<(), StartError> {
+        self.refuse_repeated_force()?;
+        if !self.is_force_checked()? || !self.has_wal()? {
+            return Ok(());
+        }
+        let found = self.examine_members()?;
+        let (Some(id), Some(cluster_id)) = (found.member_id(), found.cluster_id()) else {
+            return Ok(());
+        };
+        let members = found.latest_members();
+        let others = members.members().filter(|member| member.id != id);
+        let mut peers: Vec<_> = others.map(|member| member.peer_urls.clone()).collect();
+        if peers.is_empty() {
+            return Ok(());
+        }
+        peers.extend(self.peers_of(&found));
+        let responses = Responses::collect(network, cluster_id, peers);
+        let Some(url) = responses.quorum_without(id, asker) else {
+            return Ok(());
+        };
+        let what = format!(
+            "force-new-cluster is set, but the members that it would remove are running with a quorum, among them {url}"
+        );
+        Err(StartError::unrecovered(
+            None,
+            what,
+            advice::FORCED_BESIDE_QUORUM,
+        ))
+    }
+
+    fn is_force_checked(&self) -> Result<bool, StartError> {
         let bugs = [RecoveryBug::ForceRepeated, RecoveryBug::ForceNotRecorded];
-        if !self.forces_new_cluster()? || bugs.into_iter().any(RecoveryBug::is_enabled) {
+        Ok(self.forces_new_cluster()? && !bugs.into_iter().any(RecoveryBug::is_enabled))
+    }
+
+    fn refuse_repeated_force(&self) -> Result<(), StartError> {
+        if !self.is_force_checked()? {
             return Ok(());
         }
         let record = SideFile::FORCED.read::<BTreeSet<u64>>(&self.fs, &self.dir)?;
@@ -42,7 +86,7 @@ impl Repair<'_> {
     /// Call this before the WAL is opened.
     ///
     /// # Errors
-    /// Those of [`Self::refuse_repeated_force`], since a repair can reveal more members, or the file cannot be written.
+    /// A repair has revealed members that joined since the setting was first used, or the file cannot be written.
     pub(crate) fn record_force(&self) -> Result<(), StartError> {
         if !self.config.force_new_cluster {
             return Ok(());
@@ -77,11 +121,15 @@ impl Repair<'_> {
         if !self.has_wal()? {
             return Ok(BTreeSet::new());
         }
-        let database = self.database()?;
-        let stored = StoredState::read(&database, false)?;
-        let found = self.files.examine(database, stored, self.journal()?)?;
+        let found = self.examine_members()?;
         let members = found.latest_members();
         let ids = members.members().map(|member| member.id);
         Ok(ids.filter(|id| Some(*id) != found.member_id()).collect())
+    }
+
+    fn examine_members(&self) -> Result<Examination, StartError> {
+        let database = self.database()?;
+        let stored = StoredState::read(&database, false)?;
+        self.files.examine(database, stored, self.journal()?)
     }
 }

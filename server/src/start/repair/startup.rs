@@ -9,6 +9,7 @@ use super::Repair;
 use super::case::{Case, MAX_FAILURES};
 use super::execute::Recovered;
 use super::findings::Ended;
+use super::forced::Asker;
 use super::survey::Network;
 
 #[derive(Debug, Default)]
@@ -52,7 +53,7 @@ impl Startup {
                         .map_err(unusable(root))?;
                 }
                 let case = repair.examine(self.cause.take(), self.failures)?;
-                repair.refuse_repeated_force()?;
+                repair.check_force(network, Asker::Member)?;
                 match case {
                     Some(case) => case,
                     None => return Ok(Some(Recovered::default())),

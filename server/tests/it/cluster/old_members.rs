@@ -387,6 +387,17 @@ fn a_forced_member_outlasts_a_leader_whose_quorum_it_has_removed() {
     group.wait_healthy(added);
     group.ctl_at_last(&[1, 2, added], &["move-leader", &group.id(added, added)]);
     group.seats[0].flags = vec!["--force-new-cluster".into()];
+    // Beside a quorum, it can only be forced at another address.
+    let elsewhere = format!(
+        "http://{}:{}",
+        group.seats[0].address,
+        crate::harness::PEER_PORT + 100
+    );
+    let moved = ["listen", "initial-advertise"].map(|it| format!("--{it}-peer-urls={elsewhere}"));
+    group.seats[0].flags.extend(moved);
+    group.restart(0);
+    group.seats[0].stop();
+    group.seats[0].flags.truncate(1);
     group.restart(0);
     group.seats[1].wait_end();
     wait_for("the leader to step down", || {

@@ -313,6 +313,8 @@ fn a_member_from_before_a_forced_new_cluster_is_not_a_source() {
     for _ in 0..10 {
         group.ctl_at_last(&[1], &["put", "history", "old"]);
     }
+    // It refuses to start beside a quorum.
+    group.seats[2].kill();
     group.seats[0].flags = vec!["--force-new-cluster".into()];
     group.restart(0);
     group.ctl(&[0], &["put", "history", "new"]);

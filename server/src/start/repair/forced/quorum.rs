@@ -1,0 +1,92 @@
+//! Finds out whether the members that a forced start would remove have a quorum without it.
+use std::collections::BTreeSet;
+
+use varve_raftnode::membership::Member;
+
+use crate::peers::routes::Early;
+use crate::start::repair::survey::{Network, Reached, Response};
+
+/// Who runs the check.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Asker {
+    /// The member itself. Whatever serves under its ID is another process.
+    Member,
+    /// `varve preflight`, beside which the member may still be running.
+    Preflight,
+}
+
+/// The responses of a cluster's members, each with the URLs that were asked.
+pub(super) struct Responses {
+    cluster_id: u64,
+    all: Vec<(Vec<String>, Response)>,
+}
+
+impl Responses {
+    /// Asks `peers`, and then the other members that those list.
+    pub(super) fn collect(network: &dyn Network, cluster_id: u64, peers: Vec<Vec<String>>) -> Self {
+        let mut responses = Self {
+            cluster_id,
+            all: Vec::new(),
+        };
+        responses.ask(network, peers);
+        let listed = responses.running().flat_map(|peer| &peer.members);
+        let listed = listed.map(|member| member.peer_urls.clone()).collect();
+        responses.ask(network, listed);
+        responses
+    }
+
+    /// The URL of a member whose cluster commits without the member `id`, and sends its messages to this process.
+    pub(super) fn quorum_without(&self, id: u64, asker: Asker) -> Option<&str> {
+        let peer = self.running().find(|peer| {
+            let own = peer.members.iter().find(|member| member.id == id);
+            let own = own.or(peer.listed.as_ref());
+            let at_own_urls = own.and_then(|own| self.of(own));
+            let is_served = at_own_urls.is_some_and(|it| self.as_running(it).is_some());
+            // The advertised URLs can be out of date, in which case this member has answered its own request.
+            let is_addressed =
+                peer.listed.is_some() || matches!(at_own_urls, Some(Response::Early(_)));
+            let is_copy = !is_addressed || is_served && asker == Asker::Member;
+
+            // A majority counts even without a leader, because stopping this member may have begun an election.
+            let voters = || peer.members.iter().filter(|member| !member.is_learner);
+            let others = voters().filter(|voter| own.is_none_or(|own| own.id != voter.id));
+            let has_majority = others.filter(|it| self.has_log(it)).count() > voters().count() / 2;
+            let is_current = !is_served && peer.history.as_ref().is_some_and(|it| it.is_current);
+            !is_copy && (has_majority || is_current)
+        })?;
+        Some(&peer.url)
+    }
+
+    fn ask(&mut self, network: &dyn Network, mut peers: Vec<Vec<String>>) {
+        let mut asked: BTreeSet<_> = self.all.iter().map(|(urls, _)| urls.clone()).collect();
+        peers.retain(|urls| !urls.is_empty() && asked.insert(urls.clone()));
+        if !peers.is_empty() {
+            let responses = network.ask(&peers, 0);
+            self.all.extend(peers.into_iter().zip(responses));
+        }
+    }
+
+    fn of(&self, member: &Member) -> Option<&Response> {
+        let found = self.all.iter().find(|(urls, _)| *urls == member.peer_urls);
+        found.map(|(_, response)| response)
+    }
+
+    fn as_running<'a>(&self, response: &'a Response) -> Option<&'a Reached> {
+        match response {
+            Response::Running(peer) if peer.cluster_id == self.cluster_id => Some(peer),
+            _ => None,
+        }
+    }
+
+    fn running(&self) -> impl Iterator<Item = &Reached> {
+        self.all.iter().filter_map(|(_, it)| self.as_running(it))
+    }
+
+    /// Whether the member is running or starting with a log of this cluster.
+    fn has_log(&self, member: &Member) -> bool {
+        self.of(member).is_some_and(|response| match response {
+            Response::Early(Early::HasLog(starting)) => starting.cluster_id == self.cluster_id,
+            other => self.as_running(other).is_some(),
+        })
+    }
+}
