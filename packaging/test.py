@@ -286,7 +286,7 @@ class Packages(unittest.TestCase):
         # This varvectl corrupts the file after it has saved it.
         faulty = host.root / "faulty/varvectl"
         faulty.parent.mkdir()
-        faulty.write_text(f'#!/bin/sh\n{host.prefix}/bin/varvectl "$@" && sed -i s/value/VALUE/ "$3"\n')
+        faulty.write_text(f'#!/bin/sh\n{host.prefix}/bin/varvectl "$@" && sed -i s/value/VALUE/ "$4"\n')
         faulty.chmod(0o755)
 
         def check(cause: str, **env: str) -> None:

@@ -282,6 +282,11 @@ impl Cluster {
     async fn wait(&self) {
         let client = self.client().with_timeout(Duration::from_secs(2));
         retry(|| client.put("ready", "")).await;
+        // A member that has never caught up does not vote, so the quorum would not survive the loss of another.
+        for url in self.urls() {
+            let client = client.at(&url).unwrap();
+            retry(|| client.get("ready")).await;
+        }
     }
 
     /// Waits until a restarted member responds.

@@ -577,6 +577,9 @@ fn history_finds_an_author_on_another_member() {
         builder.flag("audit-log", dir.path().join(name).display())
     });
     let mut members = Server::start_cluster(members).unwrap();
+    for member in &members {
+        member.wait_ready(varve_testkit::TIMEOUT).unwrap();
+    }
     let (writer, reader) = (Operator::of(&members[0]), Operator::of(&members[1]));
     writer.ok("ctl put k v; ctl del k");
     let author = || reader.json(0, "history k")["Changes"][1]["author"].clone();
