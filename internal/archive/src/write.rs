@@ -1,5 +1,6 @@
 //! Writing an archive. Independent tasks upload entries, upload bases, verify and prune, so none delays another.
 mod activity;
+mod allowance;
 mod ancestry;
 pub(crate) mod archiver;
 mod backfill;

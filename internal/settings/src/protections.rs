@@ -4,6 +4,7 @@
 //! overrides. This module does not depend on those rules. It collects every request from the raw input, and compares it
 //! with the final settings. A redundant request is therefore harmless. Only a flag that applies can overrule one.
 
+mod asked;
 mod names;
 pub mod requests;
 mod values;

@@ -14,7 +14,6 @@ use super::key_check::KeyCheck;
 use super::recorder::{Confirmed, Recorder};
 use super::space::{SharedDisk, Usage};
 use super::upload::{Receipt, upload};
-use super::verdict::Verdict;
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::{Checkpoint, Manifest, Policy, Writer};
 use crate::format::name::{Kind, Name};
@@ -72,7 +71,7 @@ pub struct Local {
     pub(super) wal_dir: PathBuf,
     pub(super) nonce: u64,
     pub(super) redactor: Option<Box<dyn Redactor>>,
-    disk: Option<Box<dyn SharedDisk>>,
+    pub(super) disk: Option<Box<dyn SharedDisk>>,
 }
 
 impl Local {
@@ -108,6 +107,16 @@ impl Local {
         self.disk = Some(Box::new(disk));
         self
     }
+}
+
+/// The bases that a quorum has outvoted. `verdict` has the rules.
+#[derive(Debug, Default)]
+pub(super) struct Verdict {
+    /// The sequence number of the latest base, including one that is being captured.
+    pub(super) last_base: u64,
+    /// The value for the manifest.
+    pub(super) outvoted_base: Option<u64>,
+    pub(super) has_file: bool,
 }
 
 #[derive(Debug)]
@@ -186,14 +195,6 @@ impl Context {
         self.key_check
             .lock()
             .recheck(&self.repository, &self.timeline)
-    }
-
-    /// Fails if `bytes` more in the archive would take space that the member needs.
-    pub(super) fn check_space(&self, kind: Kind, bytes: u64) -> Result<()> {
-        let Some(space) = self.local.disk.as_ref().and_then(|disk| disk.space()) else {
-            return Ok(());
-        };
-        self.usage.lock().admit(self, space, kind, bytes)
     }
 
     pub(super) fn read_back(&self, receipt: &Receipt) -> Result<()> {

@@ -14,15 +14,6 @@ use crate::error::{ArchiveError, Pause, Result};
 /// The empty file in the member's directory that stands for a verdict which the archive may lack.
 const VERDICT_FILE: &str = "archive-outvoted";
 
-#[derive(Debug, Default)]
-pub(super) struct Verdict {
-    /// The sequence number of the latest base, including one that is being captured.
-    pub(super) last_base: u64,
-    /// The value for the manifest.
-    outvoted_base: Option<u64>,
-    has_file: bool,
-}
-
 /// Makes the member's next timeline report a verdict, if the member has archived. Call this before replacing a database
 /// that a quorum has outvoted.
 pub fn note_verdict(fs: &DynFs, member_dir: &Path) -> Result<()> {
