@@ -55,7 +55,10 @@ impl Workload for Cluster {
         let a = self.start("a", 1, A_DIR)?;
         let b = self.start("b", 2, &b_dir)?;
         let c = self.start("c", 3, C_DIR)?;
-        c.read()?;
+        // A new member does not vote until it has caught up.
+        for member in [&a, &b, &c] {
+            member.read()?;
+        }
         c.stop()?;
         run("cp", &["-a", C_DIR, OLD_C_DIR])?;
         b.read()?;

@@ -68,7 +68,11 @@ fn three(board: &Arc<Switchboard>) -> Vec<Arc<Switch>> {
         let fs: DynFs = Arc::new(Hooked::new(SimFs::new().shared(), hanging));
         start(board, id, &fs, true);
     }
-    read(board, 1);
+    // A new member does not vote until it has caught up.
+    let index = read(board, 1);
+    for id in 1..=3 {
+        wait(board, id, index);
+    }
     switches
 }
 

@@ -90,8 +90,13 @@ impl Cluster {
         std::fs::remove_dir_all(self.dir.path().join(id.to_string())).unwrap();
     }
 
+    /// Waits for each member, because a new one does not vote until it has caught up.
     fn start_three(&self) -> [Replica<Log>; 3] {
-        [1, 2, 3].map(|id| self.start(id, SHORT_TIMEOUT))
+        let replicas = [1, 2, 3].map(|id| self.start(id, SHORT_TIMEOUT));
+        for replica in &replicas {
+            retry(|| replica.read(|_| ()));
+        }
+        replicas
     }
 }
 
