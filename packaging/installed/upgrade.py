@@ -10,8 +10,6 @@ from ledger import Ledger, encode
 from test_cluster import ADDRESSES, CTL, TLS, Hosts
 
 INSTALL_PREVIOUS = "dpkg -i previous.deb"
-# 0.4's unit kills the member without the first line, and cannot write the archive without the second.
-PREVIOUS_DROP_IN = "[Service]\nSystemCallFilter=mincore\nReadWritePaths=/srv/archive"
 SHORT_LOG = ("snapshot-count: 50", "snapshot-catchup-entries: 10")
 WRITES_FOR_A_SNAPSHOT = 120
 
@@ -23,15 +21,14 @@ class Upgrade(Hosts):
         self.install_previous(host)
 
     def install_previous(self, host: Host) -> None:
-        host.drop_in("varve", "previous", PREVIOUS_DROP_IN)
         self.assertNotIn("not ready", host.run(INSTALL_PREVIOUS))
 
     def install_current(self, host: Host) -> None:
-        host.run("rm /etc/systemd/system/varve.service.d/previous.conf")
         self.assertNotIn("warning", host.install())
 
-    def running_version(self, host: Host) -> str:
-        return host.run("/proc/$(systemctl show varve -P MainPID)/exe --version | grep -i varve")
+    def running_build(self, host: Host) -> str:
+        """Until the next release, both builds report the same version."""
+        return host.run("cksum < /proc/$(systemctl show varve -P MainPID)/exe")
 
     def check(self, ledger: Ledger) -> None:
         ledger.wait_for_writes(20)
@@ -62,7 +59,7 @@ class Upgrade(Hosts):
         self.start_members(f"backend: {engine}", *SHORT_LOG)
         first = self.hosts["a"]
         self.assertEqual((first.root / "var/lib/varve/default/member/snap/lsm").is_dir(), engine == "lsm")
-        previous = self.running_version(first)
+        previous = self.running_build(first)
         ledger = Ledger(list(ADDRESSES.values()), Path(f"{first.root}{TLS}"))
         self.addCleanup(ledger.stop)
         ledger.wait_for_writes(WRITES_FOR_A_SNAPSHOT)
@@ -70,7 +67,7 @@ class Upgrade(Hosts):
         for install in (self.install_current, self.install_previous):
             for name, host in self.hosts.items():
                 install(host)
-                self.assertEqual(self.running_version(host) == previous, install == self.install_previous)
+                self.assertEqual(self.running_build(host) == previous, install == self.install_previous)
                 self.check(ledger)
                 if name == "a":
                     # These two members now run different releases.
