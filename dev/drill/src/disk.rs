@@ -212,6 +212,13 @@ pub(crate) fn mount_tmpfs(path: &Path) -> Result<()> {
     .map(drop)
 }
 
+/// Mounts a tmpfs that is larger than a member's. A member takes two file systems with equal free space for one pool,
+/// in which its quota would leave no room for an archive.
+pub(crate) fn mount_scratch(path: &Path) -> Result<()> {
+    mount_tmpfs(path)?;
+    remount(path, "size=4g")
+}
+
 fn remount(path: &Path, options: &str) -> Result<()> {
     let options = format!("remount,{options}");
     run(Command::new("mount")

@@ -37,7 +37,7 @@ use serde_json::json;
 
 use crate::api::{PASSWORD, ROOT};
 use crate::clients::Clients;
-use crate::disk::{Disk, mount_tmpfs};
+use crate::disk::{Disk, mount_scratch};
 use crate::files;
 use crate::finding::{Outcome, Symptom};
 use crate::member::{Config, Member, Program};
@@ -127,7 +127,7 @@ pub(crate) fn run(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcom
 }
 
 fn run_steps(plan: &Plan, programs: &Programs, dir: &Path) -> Result<Outcome> {
-    mount_tmpfs(&dir.join("mnt"))?;
+    mount_scratch(&dir.join("mnt"))?;
     let fills = plan.steps.iter().any(|step| {
         matches!(
             step,

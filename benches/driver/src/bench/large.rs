@@ -182,8 +182,12 @@ fn archive(args: &Args, cluster: &mut Cluster, host: &Host) -> Result<Run> {
     let (dir, log) = (cluster.dir.join("archive"), cluster.dir.join("restore.log"));
     fs::create_dir(&dir)?;
     let (url, member) = (format!("file://{dir}"), &mut cluster.members[0]);
+    // The archive can share the member's disk, and then pauses unless the quota fits there too.
+    let size = member.api.metric("etcd_mvcc_db_total_size_in_bytes")?;
+    let quota = size.mul_add(1.25, 1024.0 * MIB);
     member.process().stop(5 * TIMEOUT)?;
     member.program = member.program.args(["--archive", &url]);
+    member.add_flags(format!("--quota-backend-bytes={quota:.0}"));
     start(member)?;
     let has_base = |api: Api| {
         let revision = api.metric("varve_archive_restorable_revision");

@@ -30,6 +30,9 @@ fn build_archive(args: &Args, archive: &str) -> Result<()> {
     member.process().stop(TIMEOUT)?;
     let url = format!("--archive=file://{partial}");
     member.program = member.program.args([&url, "--archive-lag=100ms"]);
+    // The archive shares the member's disk, and pauses unless the quota fits there too.
+    let quota = (2 * args.get::<u64>("--mib")? + 1024) << 20;
+    member.add_flags(format!("--quota-backend-bytes={quota}"));
     cluster.start()?;
     let segments = Program::new("find").args([&partial, "-name", "log-*"]);
     while segments.output()?.lines().count() < args.get("--segments")? {

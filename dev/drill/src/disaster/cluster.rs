@@ -124,6 +124,8 @@ impl Cluster {
                 ("wal-dir", only_if(disk.has_separate_wal(), text(&disk.wal))),
                 ("backend", only_if(plan.lsm[at], "lsm".into())),
                 ("listen-client-urls", listen),
+                // The archive can share its disk with the members, and leaves room for their quota.
+                ("quota-backend-bytes", "1073741824".into()),
                 // These only make a run faster.
                 ("archive-lag", only_if(plan.has_archive, "300ms".into())),
                 ("election-timeout", "500".into()),
