@@ -114,6 +114,7 @@ fn libraries_reach_the_gateway_under_any_name() {
     assert_eq!(status(&member, CLIENT_PORT, ROUTES[0], &node), 200);
     for (origin, agent, expected) in [
         ("http://service.test", "python", "101"),
+        ("https://service.test", "python", "101"),
         ("http://service.test", "Mozilla/5.0", "403"),
         ("http://page.test", "python", "403"),
     ] {

@@ -55,12 +55,12 @@ impl AccessControl {
             None if browser::may_be_rebound(request) => target(),
             None => return None,
         };
-        // WebSocket libraries send the server's own origin. With TLS, the certificate has proven the name.
-        let is_own = origin == target()
-            && (is_secure
-                || self.is_own_name(host_of(request))
-                || browser::is_library_websocket(request.headers()));
-        if is_own || self.names(&origin) {
+        // With TLS, the certificate has proven the name.
+        let is_own = origin == target() && (is_secure || self.is_own_name(host_of(request)));
+        // WebSocket libraries send the origin that they dial, whose scheme a TLS proxy changes.
+        let is_library = browser::is_library_websocket(request.headers())
+            && (origin.split_once("://")).is_some_and(|(_, it)| it == authority_of(request));
+        if is_own || is_library || self.names(&origin) {
             return None;
         }
         tracing::debug!(
