@@ -163,8 +163,8 @@ advice! {
             file, and start it again. Only if those members are permanently lost, delete that file instead, which discards the \
             writes that only they have";
         FORCED_BESIDE_QUORUM: "no data has been changed. Remove force-new-cluster from the member's flags, variables or \
-            configuration file, and start it again. To discard the writes that only those members have, stop them first. To \
-            create a separate cluster from a copy of a member, use varveutl promote";
+            configuration file, and start it again. To discard the writes that only those members have, stop them, and \
+            delete member/forced in the data directory. To create a separate cluster from a copy of a member, use varveutl promote";
     }
     "Members have different data" {
         ONE_OF_TWO => MoveAside: say!(if_unmounted), "Otherwise, if the other of the two voters is intact, it has all the data: ",

@@ -293,6 +293,13 @@ fn force_is_refused_beside_a_quorum(peer: &Program) {
     group.seats[0].flags = vec!["--force-new-cluster".into()];
     assert_yields_to_quorum(&mut group);
     group.ctl_at_last(&[1], &["put", "k", "acknowledged"]);
+
+    // A supervisor's retry is refused too, although the others have no quorum just then.
+    group.seats[2].signal(Signal::STOP);
+    assert_refuses(&mut group);
+    group.seats[2].signal(Signal::CONT);
+    group.wait_healthy(2);
+    std::fs::remove_file(group.seats[0].data_dir.join("member/forced")).unwrap();
     assert!(preflight(&group).contains(HAS_QUORUM));
     let outdated = format!("http://{}:1", group.seats[0].address);
     let outdated = format!("--initial-advertise-peer-urls={outdated}");

@@ -2,7 +2,7 @@
 //!
 //! A forced start is refused while those members have a [`quorum`]. For a start that reaches none of them, the file
 //! `member/forced` lists the other members at the first start with the setting, and is durable before that start changes the WAL.
-//! Later starts may remove only those, so one that crashed can be repeated. A start without the setting deletes the file.
+//! Later starts may remove only those, so one that crashed can be repeated. A refusal empties the list, so it lasts. A start without the setting deletes the file.
 mod quorum;
 
 use std::collections::BTreeSet;
@@ -46,6 +46,10 @@ impl Repair<'_> {
         let Some(url) = responses.quorum_without(id, asker) else {
             return Ok(());
         };
+        // A supervisor retries, and must not succeed as soon as one of those members restarts.
+        if asker == Asker::Member {
+            SideFile::FORCED.write(&self.fs, &self.dir, &BTreeSet::<u64>::new())?;
+        }
         let what = format!(
             "force-new-cluster is set, but the members that it would remove are running with a quorum, among them {url}"
         );
@@ -76,8 +80,8 @@ impl Repair<'_> {
             return Ok(());
         }
         let what = format!(
-            "force-new-cluster has been set since an earlier start, as {} records, and would now remove members that joined \
-             after it ({joined})",
+            "force-new-cluster has been set since an earlier start, as {} records, and would now remove members that have \
+             joined or had a quorum since then ({joined})",
             self.dir.forced().display()
         );
         Err(StartError::unrecovered(None, what, advice::FORCED_AGAIN))
