@@ -277,7 +277,9 @@ fn answer(at: Ipv4Addr, request: &(&str, &str, &str, &str)) -> String {
 fn answers_are_those_of_etcd_3_4_to_the_last_header() {
     let etcd = etcd_34().unwrap();
     let dirs = [scratch(), scratch()];
-    let ours = member(dirs[0].path());
+    let mut ours = member(dirs[0].path());
+    // This is etcd's default.
+    ours.flags.push("--cors=*".to_owned());
     let theirs = Member {
         program: etcd,
         ..member(dirs[1].path())
