@@ -28,6 +28,20 @@ pub fn check(flags: &Flags) -> Result<(), ConfigError> {
     dropped.map_or(Ok(()), |request| Err(explain(request, flags)))
 }
 
+/// The variables that ask for a protection, each with its flag's name and its value, for a command that reads none.
+pub fn asked_by(variables: &[(String, String)]) -> Vec<(String, &'static str, String)> {
+    let requests = requests::of_variables(variables).into_iter();
+    requests
+        .filter(|request| !request.is_blank())
+        .filter_map(|request| match (request.source, request.subject) {
+            (Source::Variable(variable), Subject::Setting(name)) => {
+                Some((variable, name, request.value.as_str().to_owned()))
+            }
+            _ => None,
+        })
+        .collect()
+}
+
 /// Any error about a missing file would print the key.
 fn reject_pasted_keys(flags: &Flags) -> Result<(), ConfigError> {
     let is_key =
@@ -99,9 +113,10 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
         // Installers have similar names for the key that encrypts Kubernetes' Secrets.
         "archive-key-file" if !request.is_exact() && !flags.is_on("archive") => true,
         "auto-tls" => flags.is_on(name) || side_has("cert-file"),
-        "cert-file" | "key-file" => flags.is_on(name),
-        // A CA bundle requires certificates too.
-        "client-cert-auth" => flags.is_on(name) || side_has("trusted-ca-file"),
+        // A switch such as `ETCD_TLS=true` names no certificate.
+        "cert-file" if parse_bool(asked).is_ok() => flags.is_on(name) || side_has("auto-tls"),
+        // A CA alone requires certificates, but does not make their common names users.
+        "cert-file" | "key-file" | "client-cert-auth" => flags.is_on(name),
         // Start scripts use this name for the directory of the files that they pass with etcd's flags.
         "certs-dir" if !flags.is_on(name) => {
             let covers_peers =

@@ -11,7 +11,7 @@ use varve_proxy::grpc::{Proxy, ProxyHttp};
 use varve_rpc::HttpHandler;
 use varve_rpc::{ConnOptions, Endpoint};
 
-use crate::config::Config;
+use crate::config::{Config, Environment};
 use crate::launch;
 use crate::listen::http::WithProfiles;
 use crate::listen::own_certificates;
@@ -30,7 +30,10 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
         Ok(args) => args,
         Err(code) => return code,
     };
-    let listening = match start.check().and_then(|()| start.listening()) {
+    let checked = start
+        .check()
+        .and_then(|()| start.check_variables(&Environment::of_process().variables));
+    let listening = match checked.and_then(|()| start.listening()) {
         Ok(config) => config,
         Err(why) => return launch::fail(&why),
     };

@@ -157,9 +157,6 @@ fn check(run: Run, args: &Args, report: &mut Report) {
     configuration::check(&config, &warnings, report.section("configuration"));
     permissions::check(&config, report.section("permissions"));
     let is_member = !config.is_proxy();
-    if is_member {
-        archive::check(&config, report.section("archive"));
-    }
     let is_joining = is_member && joining::applies(&config);
     let stored = if is_joining {
         report.section("data").note(format!(
@@ -175,6 +172,10 @@ fn check(run: Run, args: &Args, report: &mut Report) {
             .note("this process would run as a v2 proxy, which has no member data");
         None
     };
+    if is_member {
+        let database_bytes = stored.as_ref().map_or(0, |stored| stored.database_bytes);
+        archive::check(&config, database_bytes, report.section("archive"));
+    }
     let network_checks = async {
         if is_joining
             && !offline

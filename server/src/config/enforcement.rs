@@ -1,7 +1,7 @@
 //! Checks that a listener or an outgoing connection uses each TLS setting.
 //!
 //! A plaintext URL beside a TLS one is the operator's choice, and is how a running cluster moves to TLS.
-//! A local plaintext URL may be behind a TLS proxy, in which case the member needs its certificate and CA only to dial.
+//! A side without a TLS URL may have TLS settings for dialing or for metrics, but only if all of its listeners are local.
 
 use std::net::IpAddr;
 
@@ -63,12 +63,40 @@ fn is_local(url: &Url) -> bool {
     url.is_unix() || url.host() == "localhost" || address.is_ok_and(|ip| ip.is_loopback())
 }
 
+/// Whether a connection to `target` would arrive at `listener`. Only `localhost` is resolved.
+fn reaches(target: &Url, listener: &Url) -> bool {
+    if target.is_unix() || listener.is_unix() {
+        return target.address() == listener.address();
+    }
+    let urls = [target, listener];
+    let ips = urls.map(|url| url.host().parse::<IpAddr>().ok());
+    let is_same_host = ips[0].is_some() && ips[0] == ips[1]
+        || ips.iter().flatten().any(IpAddr::is_unspecified)
+        || urls.into_iter().all(is_local) && ips.contains(&None);
+    target.port() == listener.port() && is_same_host
+}
+
+/// Whether a TLS URL in `advertised` leads to one of the member's plaintext listeners, and so not to a proxy.
+fn advertises_plaintext(advertised: &[Url], listening: &Listening<'_>) -> bool {
+    let lists = [
+        listening.client,
+        listening.client_http,
+        listening.peer,
+        listening.metrics,
+    ];
+    let mut plaintext = lists.into_iter().flatten().filter(|url| !url.is_secure());
+    plaintext.any(|listener| {
+        let mut secure = advertised.iter().filter(|url| url.is_secure());
+        secure.any(|url| reaches(url, listener))
+    })
+}
+
 /// Where one side's TLS files are used.
 struct Uses<'u> {
     urls: &'u [Url],
     /// An `https` metrics URL, which checks certificates as a client URL does.
     has_metrics: bool,
-    /// Whether the cluster's members are reached over TLS.
+    /// Whether this side's files are used to connect to the members.
     dials: bool,
 }
 
@@ -82,12 +110,12 @@ impl Uses<'_> {
         has_tls(self.urls) || self.has_metrics && self.exposed().is_none()
     }
 
-    fn dials_from_behind_proxy(&self) -> bool {
+    fn dials_with_local_listeners(&self) -> bool {
         self.dials && self.exposed().is_none()
     }
 
     fn needs_certificate(&self) -> bool {
-        has_tls(self.urls) || self.has_metrics || self.dials_from_behind_proxy()
+        self.checks_certificates() || self.dials_with_local_listeners()
     }
 }
 
@@ -104,46 +132,41 @@ pub(super) fn check(
     is_proxy: bool,
     warnings: &mut Vec<Warning>,
 ) -> Result<(), ConfigError> {
-    // The default gRPC URL is not a choice of plaintext.
-    let mut client = listening.client.to_vec();
-    if has_tls(&client) || flags.listen_client_urls.is_some() {
-        client.extend_from_slice(listening.client_http);
-    }
     if is_proxy {
-        let only_dials = !has_tls(listening.client)
-            && flags.is_on(CLIENTS.cert)
-            && CLIENTS.restriction(flags) == Some(CLIENTS.ca);
-        if only_dials {
-            return Ok(());
-        }
         let uses = Uses {
             urls: listening.client,
             has_metrics: false,
-            dials: false,
+            dials: true,
         };
-        return CLIENTS.check_authentication(flags, &uses, warnings);
+        CLIENTS.check_authentication(flags, &uses, warnings)?;
+        return CLIENTS.check_encryption(flags, &uses);
     }
+    // The default gRPC URL is not a choice of plaintext, so an https URL for HTTP does not excuse it.
+    let is_chosen = has_tls(listening.client) || flags.listen_client_urls.is_some();
+    let http = listening.client_http.iter();
+    let mut client = listening.client.to_vec();
+    client.extend(http.filter(|url| is_chosen || !url.is_secure()).cloned());
     let clients = Uses {
         urls: &client,
-        has_metrics: has_tls(listening.metrics),
-        dials: has_tls(advertised_client) || flags.join.as_deref().is_some_and(has_tls),
+        has_metrics: has_tls(listening.metrics)
+            && !advertises_plaintext(advertised_client, listening),
+        dials: false,
     };
-    let members = flags.initial_cluster.as_deref().unwrap_or_default();
+    // Default or implied URLs are no sign of a TLS proxy.
+    let is_behind_proxy = is_given(flags, PEERS.listen)
+        && is_given(flags, "initial-advertise-peer-urls")
+        && has_tls(advertised_peer)
+        && !advertises_plaintext(advertised_peer, listening);
     let peers = Uses {
         urls: listening.peer,
         has_metrics: false,
-        dials: has_tls(advertised_peer)
-            || members.contains("=https:")
-            || members.contains("=unixs:"),
+        dials: is_behind_proxy,
     };
     CLIENTS.check_authentication(flags, &clients, warnings)?;
     PEERS.check_authentication(flags, &peers, warnings)?;
     CLIENTS.check_encryption(flags, &clients)?;
     PEERS.check_encryption(flags, &peers)?;
-    // The https URLs that `--advertise-host` implies are no sign of a proxy.
-    let is_proxied =
-        peers.dials_from_behind_proxy() && is_given(flags, "initial-advertise-peer-urls");
-    let is_used = clients.checks_certificates() || peers.checks_certificates() || is_proxied;
+    let is_used = clients.needs_certificate() || peers.needs_certificate();
     if flags.is_on(CERTS_DIR) && !is_used {
         return Err(CLIENTS.without_listener(flags, &clients, CERTS_DIR, "remove it"));
     }
@@ -181,7 +204,7 @@ impl Side {
             _ => "remove it".to_owned(),
         };
         if !uses.checks_certificates() {
-            if name == self.ca && flags.is_on(self.cert) && uses.dials_from_behind_proxy() {
+            if name == self.ca && flags.is_on(self.cert) && uses.dials_with_local_listeners() {
                 return Ok(());
             }
             return Err(self.without_listener(flags, uses, name, &waive));

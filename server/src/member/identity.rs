@@ -135,7 +135,7 @@ impl Core {
     pub(crate) fn has_only_a_certificate(&self, ctx: &RequestCtx) -> bool {
         let tls = self.config().client_tls.as_ref();
         ctx.peer.secure
-            && tls.is_some_and(|tls| tls.client_cert_auth)
+            && tls.is_some_and(|tls| tls.client_cert_auth || tls.trusted_ca.is_some())
             && ctx.token().is_none()
             && !ctx.headers.contains_key(GATEWAY)
     }

@@ -9,7 +9,7 @@ use varve_archive::{
 use varve_state::StartError;
 use varve_state::auth::credentials;
 
-use self::disk::MemberDisks;
+pub(crate) use self::disk::MemberDisks;
 use crate::config::Config;
 use crate::duties::archive::ArchiveTap;
 use crate::member::core::Core;
@@ -70,7 +70,7 @@ pub(crate) fn archiver(
     );
     let url = config.archive.as_ref().map(|archive| &archive.url);
     if let Some(path) = url.and_then(|url| url.strip_prefix("file://")) {
-        local = local.with_disk(MemberDisks::new(core, path.as_ref()));
+        local = local.with_disk(MemberDisks::of_member(core, path.as_ref()));
     }
     let source = tap.source(core, nonces[1]);
     let archiver = Archiver::new(repository, policy, local, tap.recorder, source);

@@ -2,6 +2,7 @@
 //!
 //! The WAL and snapshots are read in place. The database is replaced by an in-memory copy of
 //! everything but its keys, which is small enough to read between two commits.
+use std::cell::Cell;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -13,6 +14,7 @@ use varve_raftnode::membership::Cluster;
 use varve_state::Seeded;
 use varve_state::StartError;
 use varve_state::apply::conf_change::{has_listed, have_same_members, preview};
+use varve_state::apply::quota::counted_bytes;
 use varve_state::apply::stored_cluster;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::layout::{DataDir, unusable};
@@ -46,6 +48,8 @@ pub(crate) struct DryRun {
     btree_file: Option<PathBuf>,
     pub(crate) has_alarm: bool,
     pub(crate) database: Database,
+    /// The size that counts against the quota.
+    pub(crate) database_bytes: u64,
 }
 
 /// Opens an existing member's directory and updates `config` with the etcd version found there.
@@ -62,8 +66,14 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
     database.options.btree.mmap = false;
     database.options.lsm.read_only = true;
 
+    let database_bytes = Cell::new(0);
+    let copy = || {
+        let engine = database.open()?;
+        database_bytes.set(counted_bytes(database.kind, engine.sizes()));
+        without_keys(&*engine)
+    };
     let engine = (0..COPY_ATTEMPTS)
-        .find_map(|_| between_commits(&database, || without_keys(&*database.open()?)).transpose())
+        .find_map(|_| between_commits(&database, copy).transpose())
         .ok_or_else(|| {
             StartError::Other(
                 "the database changes too fast to be read; retry under lower load".to_owned(),
@@ -101,6 +111,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         btree_file,
         has_alarm: has_alarm(stored.store.backend())?,
         database: database.clone(),
+        database_bytes: database_bytes.get(),
     };
     replica::refuse_removed(&found.cluster)?;
     replica::assemble(

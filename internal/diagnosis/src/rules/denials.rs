@@ -47,7 +47,8 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
             let steps = [
                 format!("Find the user under 'denied a compaction' in the log of: {names}."),
                 format!("If {condition}, run `varvectl user grant-role USER root`."),
-                "If that user does not exist, run `varvectl user add USER --no-password` first. The name is the client certificate's common name, and must not be empty.".to_owned(),
+                "If that user does not exist, run `varvectl user add USER --no-password` first. The name is the client certificate's common name.".to_owned(),
+                "If the name is empty, first set `--client-cert-auth` on every member, and give the certificate a common name. A member reports that denial for an hour, or until it restarts.".to_owned(),
             ];
             found.push(cluster.advise(finding, &steps.each_ref().map(String::as_str)));
         }

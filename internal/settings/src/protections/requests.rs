@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::names;
+use super::{names, words};
 use crate::flags::declaration;
 use crate::request::{Request, Source, Subject};
 use crate::spelling::letters;
@@ -30,7 +30,7 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
             Some(setting) if variables::is_for_script(&setting.name, value) => return None,
             Some(setting) => Subject::Setting(&setting.name),
             None if rest.starts_with("ARCHIVE_") && !is_service_link => Subject::UnknownOfArchive,
-            None => return None,
+            None => Subject::Setting(words::general_meaning(rest, false)?),
         };
         Request::new(Source::Variable(name.clone()), subject, value)
     };
@@ -54,7 +54,11 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
             None if names::is_tls_block(blocks) || letters(path).starts_with("archive") => {
                 add(Subject::Unknown);
             }
-            None => {}
+            None => {
+                if let Some(name) = words::general_meaning(key, is_for_peers) {
+                    add(Subject::Setting(name));
+                }
+            }
         }
         // A key that has lost its indentation may belong to either side.
         if follows_peer_block && blocks.is_empty() && exact.is_none() {

@@ -4,8 +4,8 @@
 //! have `PORT` or `SERVICE`, and those of scripts, such as `ETCD_CA_KEY` and `ETCD_ROOT_PASSWORD`.
 
 /// Words that do not change which protection is meant.
-const FILLERS: &str = "bundle cert certificate certificates certs client clients crt enable enabled file files list \
-    path peer peers pem require required root server ssl tls trust trusted use";
+const FILLERS: &str = "bundle cert certificate certificates certs client clients crt dir directory enable enabled file \
+    files folder list path peer peers pem pki require required root server ssl tls trust trusted use";
 
 /// The flag for clients, the flag for peers, and the words that select them. A name needs a word from each group.
 const MEANINGS: &[(&str, &str, &[&str])] = &[
@@ -72,6 +72,24 @@ pub(super) fn meaning(name: &str, is_for_peers: bool) -> Option<&'static str> {
         peer
     } else {
         client
+    })
+}
+
+/// The flag for a name that only speaks of certificates or TLS. Such words also occur in the names of harmless settings,
+/// so this is the last resort.
+pub(super) fn general_meaning(name: &str, is_for_peers: bool) -> Option<&'static str> {
+    let words = split(name);
+    let is_in = |group: &str, word: &str| group.split(' ').any(|known| known == word);
+    let has = |group: &str| words.iter().any(|word| is_in(group, word));
+    let is_about_tls = has("cert certificate certificates certs crt pem pki ssl tls")
+        && words.iter().all(|word| is_in(FILLERS, word));
+    let is_for_peers = is_for_peers || has("peer peers");
+    is_about_tls.then(|| match (has("root trust trusted"), is_for_peers) {
+        (true, true) => "peer-trusted-ca-file",
+        (true, false) => "trusted-ca-file",
+        (false, true) => "peer-cert-file",
+        (false, false) if has("certificates certs dir directory folder pki") => "certs-dir",
+        (false, false) => "cert-file",
     })
 }
 

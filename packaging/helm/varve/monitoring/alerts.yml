@@ -208,7 +208,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A client of {{ $labels.job }} may not compact, so the history may grow until the quota stops all writes"
-          action: "Find the user under 'denied a compaction' in the members' logs. If it is the API server's, or is meant to compact, run varvectl user grant-role USER root, after varvectl user add USER --no-password if it does not exist."
+          action: "Find the user under 'denied a compaction' in the members' logs. If it is the API server's, or is meant to compact, run varvectl user grant-role USER root, after varvectl user add USER --no-password if it does not exist. If the name is empty, first set --client-cert-auth on every member, and give the certificate a common name."
       - alert: VarveCertificateRejectedByClients
         # gRPC clients retry at least every 144 s. Probes and scans neither verify the member's certificate nor send their own.
         expr: varve_tls_handshake_failure_age_seconds{reason="server_certificate"} < 180

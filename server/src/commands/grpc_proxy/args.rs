@@ -5,7 +5,7 @@ use std::time::Duration;
 use varve_client::{Client, Config as ClientConfig, mask_endpoints};
 use varve_proxy::grpc::Options;
 use varve_proxy::tcp::discovered;
-use varve_settings::protections::refusal;
+use varve_settings::protections::{asked_by, refusal};
 use varve_syntax::{parse_bool, parse_duration, parse_int, split_host_port};
 use varve_tls::TlsFiles;
 
@@ -202,6 +202,42 @@ impl Start {
                 varve_syntax::escape(&name),
                 self.cert
             ));
+        }
+        Ok(())
+    }
+
+    /// The proxy reads no variables. Fails if one asks for a protection of clients that the flags do not provide.
+    pub(super) fn check_variables(&self, variables: &[(String, String)]) -> Result<(), String> {
+        let has_cert = !self.cert_file.is_empty();
+        let has_tls = has_cert || self.auto_tls;
+        for (variable, name, value) in asked_by(variables) {
+            let (is_provided, enforce) = match name {
+                "auto-tls" => (has_tls, "pass --auto-tls"),
+                "cert-file" | "key-file" => (has_cert, "pass --cert-file and --key-file"),
+                "trusted-ca-file" | "client-cert-auth" | "certs-dir" => (
+                    !self.trusted_ca_file.is_empty(),
+                    "pass --trusted-ca-file, --cert-file and --key-file",
+                ),
+                "client-crl-file" => (!self.client_crl_file.is_empty(), "pass --client-crl-file"),
+                "client-cert-allowed-cn" | "client-cert-allowed-hostname" => {
+                    (false, "connect the clients to the members instead")
+                }
+                "cipher-suites" => (
+                    !has_tls
+                        || !self.listen_cipher_suites.is_empty()
+                        || self.tls_min_version == "TLS1.3",
+                    "pass --listen-cipher-suites",
+                ),
+                "tls-min-version" => (
+                    !has_tls || !value.ends_with('3') || self.tls_min_version == "TLS1.3",
+                    "pass --tls-min-version",
+                ),
+                _ => continue,
+            };
+            if !is_provided {
+                let cause = "grpc-proxy reads no variables";
+                return Err(refusal(&variable, cause, enforce, "unset the variable").to_string());
+            }
         }
         Ok(())
     }

@@ -3,11 +3,11 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use varve_archive::{SharedDisk, Space};
-use varve_mvcc::Store;
 use varve_state::apply::quota::counted_bytes;
+use varve_state::directory::layout::DataDir;
 use varve_vfs::{DynFs, File, FileStat, OpenOptions, available_bytes};
 
-use crate::config::EngineKind;
+use crate::config::Config;
 use crate::member::core::Core;
 
 const WAL_SEGMENT_BYTES: u64 = 64 << 20;
@@ -20,13 +20,13 @@ const MIN_FREE_BYTES: u64 = 2 * WAL_SEGMENT_BYTES;
 /// The difference up to which two readings of the free space count as equal.
 const POOL_TOLERANCE_BYTES: u64 = 1 << 20;
 
-pub(super) struct MemberDisks {
+pub(crate) struct MemberDisks {
     fs: DynFs,
     archive_dir: PathBuf,
     database_dir: PathBuf,
     wal_dir: PathBuf,
-    store: Store,
-    engine: EngineKind,
+    /// The size that counts against the quota.
+    database_bytes: Box<dyn Fn() -> u64 + Send + Sync>,
     quota_bytes: Option<u64>,
     max_wals: u64,
 }
@@ -38,15 +38,27 @@ impl fmt::Debug for MemberDisks {
 }
 
 impl MemberDisks {
-    pub(super) fn new(core: &Core, archive_dir: &Path) -> Self {
-        let (config, (fs, dir)) = (core.config(), core.files());
+    pub(super) fn of_member(core: &Core, archive_dir: &Path) -> Self {
+        let (config, store) = (core.config(), core.store().clone());
+        let engine = config.engine.unwrap_or_default();
+        Self::new(core.files().0, config, archive_dir, move || {
+            counted_bytes(engine, store.backend().engine().sizes())
+        })
+    }
+
+    pub(crate) fn new(
+        fs: &DynFs,
+        config: &Config,
+        archive_dir: &Path,
+        database_bytes: impl Fn() -> u64 + Send + Sync + 'static,
+    ) -> Self {
+        let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
         Self {
             fs: fs.clone(),
             archive_dir: archive_dir.to_owned(),
             database_dir: dir.snap,
             wal_dir: dir.wal,
-            store: core.store().clone(),
-            engine: config.engine.unwrap_or_default(),
+            database_bytes: Box::new(database_bytes),
             quota_bytes: config.quota_bytes(),
             max_wals: config.max_wals as u64,
         }
@@ -54,7 +66,7 @@ impl MemberDisks {
 
     /// The size by which the database can still grow, and that of a copy. Without a quota, it gets room to double.
     fn database_needs(&self) -> (u64, u64) {
-        let size = counted_bytes(self.engine, self.store.backend().engine().sizes());
+        let size = (self.database_bytes)();
         self.quota_bytes.map_or((size, u64::MAX), |quota| {
             (quota.saturating_sub(size), quota.max(size))
         })

@@ -68,7 +68,10 @@ fn a_restart_with_another_key_or_none_pauses_the_archive() {
     };
     assert!(preflight(Some(&right)).contains("no encrypted data in"));
     for flag in [None, Some(&wrong)] {
-        assert!(preflight(flag).contains("would pause archiving"));
+        let report = preflight(flag);
+        let is_error =
+            |line: &str| line.starts_with("error") && line.contains("would pause archiving");
+        assert!(report.lines().any(is_error), "{report}");
         let server = start(flag);
         block_on(async { Client::connect(&server).await.put("k", "classified").await });
         expect_pause(&server, "encryption", "lacks the archive's key");
@@ -84,6 +87,36 @@ fn a_restart_with_another_key_or_none_pauses_the_archive() {
         &["archive", "verify", "--full", "--from", &url, &right],
     )
     .unwrap();
+}
+
+#[test]
+fn preflight_fails_if_the_archive_would_pause_for_space() {
+    require_varve();
+    let (dir, archive) = (scratch(), scratch());
+    let url = url_of(&archive);
+    let member = archived(
+        dir.path(),
+        &url,
+        &["ETCD_QUOTA_BACKEND_BYTES=16777216".to_owned()],
+    );
+    let server = member.start();
+    put_verified(&server, "k");
+    server.stop();
+    for (quota, level, text) in [
+        ("16MiB", "ok", "room for the next base"),
+        ("1000TiB", "error", "a lower --quota-backend-bytes"),
+    ] {
+        let output = Command::new(env!("CARGO_BIN_EXE_varve"))
+            .args(["preflight", "--offline", "--archive", &url])
+            .args(["--quota-backend-bytes", quota, "--data-dir"])
+            .arg(&member.data_dir)
+            .output()
+            .unwrap();
+        let report = String::from_utf8(output.stdout).unwrap();
+        let is_expected = |line: &str| line.starts_with(level) && line.contains(text);
+        assert!(report.lines().any(is_expected), "{report}");
+        assert_eq!(output.status.success(), level == "ok", "{report}");
+    }
 }
 
 fn log_in(server: &Server, password: &str) -> Option<String> {

@@ -160,12 +160,21 @@ fn a_local_plaintext_listener_may_have_files_for_dialing_or_metrics() {
     let peer = format!(
         "{PEER_CERT} --peer-trusted-ca-file=ca --initial-advertise-peer-urls=https://10.0.0.1:2"
     );
-    let client = format!("{CERT} --trusted-ca-file=ca --advertise-client-urls=https://10.0.0.1:1");
+    let encrypted =
+        "--listen-metrics-urls=https://0.0.0.0:3 --advertise-client-urls=http://localhost:1";
+    let [cert, auto] = [CERT, "--auto-tls"].map(|tls| format!("{tls} {encrypted}"));
+    let proxy = format!("--proxy=on {CERT} --trusted-ca-file=ca");
     let metrics = format!(
         "{CERT} --trusted-ca-file=ca --client-cert-auth --listen-metrics-urls=https://0.0.0.0:3 \
          --advertise-client-urls=http://localhost:1"
     );
-    for (words, side) in [(&peer, "peer"), (&client, "client"), (&metrics, "client")] {
+    for (words, side) in [
+        (&peer, "peer"),
+        (&metrics, "client"),
+        (&cert, "client"),
+        (&auto, "client"),
+        (&proxy, "client"),
+    ] {
         let listen = format!("{words} --listen-{side}-urls");
         for url in [
             "http://127.0.0.1:4",
@@ -187,14 +196,91 @@ fn a_local_plaintext_listener_may_have_files_for_dialing_or_metrics() {
         (&peer, "--peer-client-cert-auth=true"),
         (&peer, "--peer-crl-file=crl"),
         (&peer, "--peer-cert-allowed-cn=a"),
-        (&client, "--client-cert-auth=true"),
     ] {
         let name = flag.split_once('=').unwrap().0;
         refused(
-            &format!("{words} {flag}"),
+            &format!("{words} {flag} --listen-peer-urls=http://127.0.0.1:4"),
             "",
             &[&format!("{name} would have no effect")],
         );
+    }
+}
+
+#[test]
+fn an_advertised_https_url_does_not_excuse_a_plaintext_listener() {
+    let metrics = "--listen-metrics-urls=https://127.0.0.1:3";
+    for tls in [
+        format!("{CERT} --trusted-ca-file=ca"),
+        CERT.to_owned(),
+        "--auto-tls".to_owned(),
+    ] {
+        for urls in [
+            "--advertise-client-urls=https://127.0.0.1:2379",
+            "--advertise-client-urls=https://10.0.0.1:1 --listen-client-urls=http://127.0.0.1:1",
+            &format!("{metrics} --advertise-client-urls=https://127.0.0.1:2379"),
+            &format!("{metrics} --listen-client-http-urls=http://0.0.0.0:4"),
+        ] {
+            refused(
+                &format!("{tls} {urls}"),
+                "",
+                &["--listen-client-urls has no https"],
+            );
+        }
+        let tls = tls.replace("--", "--peer-");
+        for (advertised, listen) in [
+            ("https://10.0.0.1:2380", ""),
+            (
+                "https://127.0.0.1:2",
+                "--listen-peer-urls=http://127.0.0.1:2",
+            ),
+            ("https://localhost:2", "--listen-peer-urls=http://[::1]:2"),
+            (
+                "https://127.0.0.1:2379",
+                "--listen-peer-urls=http://127.0.0.1:2",
+            ),
+            ("unixs://socket:0", "--listen-peer-urls=unix://socket:0"),
+            (
+                "http://127.0.0.1:2",
+                "--listen-peer-urls=http://127.0.0.1:2 --initial-cluster=b=https://b:2",
+            ),
+        ] {
+            let words = format!("{tls} --initial-advertise-peer-urls={advertised} {listen}");
+            refused(&words, "", &["--listen-peer-urls has no https"]);
+        }
+        for advertised in ["127.0.0.1:4", "127.0.0.2:2", "10.0.0.1:2"] {
+            let urls = format!(
+                "--listen-peer-urls=http://127.0.0.1:2 --initial-advertise-peer-urls=https://{advertised}"
+            );
+            accepted(&format!("{tls} {urls}"), "");
+        }
+    }
+}
+
+#[test]
+fn the_grpc_proxy_refuses_a_variable_unless_its_flags_provide_the_protection() {
+    let dir = scratch();
+    let mtls = format!("{CERT} --trusted-ca-file=ca");
+    for (variable, without, flag, with) in [
+        ("ETCD_CERT_FILE=c", "", "--cert-file", CERT),
+        ("ETCD_TLS_CERT_FILE=c", "", "--cert-file", CERT),
+        ("ETCD_AUTO_TLS=true", "", "--auto-tls", CERT),
+        ("ETCD_TRUSTED_CA_FILE=ca", CERT, "--trusted-ca-file", &mtls),
+        (
+            "ETCD_CLIENT_CERT_AUTH=true",
+            CERT,
+            "--trusted-ca-file",
+            &mtls,
+        ),
+    ] {
+        // A proxy that passes the check fails on this address instead of listening.
+        let proxy = ["grpc-proxy", "start", "--metrics-addr=http://:x"];
+        for (flags, text) in [
+            (without, format!("pass {flag}")),
+            (with, "listen address".to_owned()),
+        ] {
+            let settings = Settings::new(&format!("{variable} {flags}"), "");
+            expect(&mut settings.command(dir.path(), &proxy), 1, &text);
+        }
     }
 }
 

@@ -163,7 +163,7 @@ fn the_defaults_of_certs_dir_do_not_satisfy_a_request_for_other_values() {
 fn redundant_and_unrelated_settings_need_no_change() {
     let redundant = format!(
         "client-cert-auth: true\nca-file: ca\nother: 1\n{}",
-        client_mtls()
+        client_mtls().replace("ca}", "ca, client-cert-auth: true}")
     );
     accepted(
         "--cert-file=old ETCD_CLIENT_CERT_AUTH=true ETCD_AUTO_TLS=true ETCD_AUTH_TOKEN=simple --name=a",
@@ -338,6 +338,50 @@ fn a_protection_is_recognized_by_its_words() {
         TLS,
     );
     accepted("ETCD_CA_CERT_FILE=copy", &client_mtls());
+}
+
+#[test]
+fn a_ca_does_not_replace_a_dropped_client_cert_auth() {
+    for words in ["ETCD_CLIENT_CERT_AUTH=true", "--client-cert-auth"] {
+        refused(
+            words,
+            &client_mtls(),
+            &["set client-cert-auth in the block client"],
+        );
+    }
+}
+
+#[test]
+fn a_name_for_a_certificate_or_a_directory_is_refused_unless_that_protection_is_on() {
+    let mtls = format!("{}  trusted-ca-file: ca\n", client_mtls());
+    for (name, variable) in [
+        ("TLS_CERT_FILE", "ETCD_CERT_FILE"),
+        ("SERVER_CERT_FILE", "ETCD_CERT_FILE"),
+        ("CERT", "ETCD_CERT_FILE"),
+        ("PEER_TLS_CERT", "ETCD_PEER_CERT_FILE"),
+        ("CERTS_PATH", "ETCD_CERTS_DIR"),
+        ("TLS_DIR", "ETCD_CERTS_DIR"),
+        ("TRUSTED_CA_DIR", "ETCD_TRUSTED_CA_FILE"),
+        ("TRUSTED_CERTS", "ETCD_TRUSTED_CA_FILE"),
+    ] {
+        let words = format!("ETCD_{name}=path");
+        refused(
+            &words,
+            "",
+            &[&format!("ETCD_{name} would"), &format!("set {variable}")],
+        );
+        refused(
+            "",
+            &format!("{name}: path"),
+            &[&format!("the key {name} in")],
+        );
+        accepted(&words, &mtls);
+    }
+    refused("ETCD_TRUSTED_CA_DIR=path", TLS, &["set trusted-ca-file"]);
+    accepted(
+        "ETCD_ENABLE_TLS=false ETCD_CONF_DIR=/a ETCD_ROOT_DIR=/a ETCD_TLS_PORT=1",
+        "",
+    );
 }
 
 #[test]

@@ -103,10 +103,15 @@ fn a_certificate_without_a_user_is_reported_until_the_advice_is_followed() {
     let flags = format!(
         "--name=a --certs-dir=tls --advertise-host={ip}:{CLIENT_PORT} --listen-metrics-urls=http://{ip}:{METRICS_PORT}"
     );
-    let _member = Process::spawn(&mut command("varve", &flags), dir.path().join("log")).unwrap();
-    wait_for("the member", || {
-        is_healthy((ip, METRICS_PORT)).then_some(())
-    });
+    let start = |extra: &str| {
+        let mut varve = command("varve", &format!("{flags} {extra}"));
+        let member = Process::spawn(&mut varve, dir.path().join("log")).unwrap();
+        wait_for("the member", || {
+            is_healthy((ip, METRICS_PORT)).then_some(())
+        });
+        member
+    };
+    let member = start("--client-cert-auth=false");
     let run_as = |user: &str, line: &str| {
         let script = format!(
             r#"varvectl() {{ "$0" "$@"; }}; {line} --certs-dir=tls --cert-name={user} --endpoints={ip}:{CLIENT_PORT} {DIAL_TIMEOUT} {COMMAND_TIMEOUT}"#
@@ -117,8 +122,17 @@ fn a_certificate_without_a_user_is_reported_until_the_advice_is_followed() {
     };
     let succeeds = |user: &str, line: &str| run_as(user, line).status.success();
     let denial = || denial_in(&run_as("root", "varvectl doctor -w json").stdout);
-    assert!(succeeds("root", "varvectl user add root --no-password"));
+    assert!(succeeds("root", "varvectl user add root:secret"));
     assert!(succeeds("root", "varvectl auth enable"));
+
+    // The CA alone verifies the certificate, but its common name is no user.
+    assert!(!succeeds("api", TXN));
+    let found =
+        denial_in(&run_as("root", "varvectl doctor -w json --user root:secret").stdout).unwrap();
+    assert_eq!(found["severity"], "bad", "{found}");
+    drop(member);
+    let flag = found["steps"][3].as_str().unwrap().split('`').nth(1);
+    let _member = start(flag.unwrap());
     assert_eq!(denial(), None);
 
     assert!(!succeeds("api", TXN));
