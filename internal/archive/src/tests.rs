@@ -42,6 +42,7 @@ struct Toy {
     is_partitioned: AtomicBool,
     has_slow_wal: AtomicBool,
     is_outvoted: AtomicBool,
+    rejected: Mutex<Vec<u64>>,
     hashes: AtomicU64,
 }
 
@@ -56,6 +57,10 @@ impl Source for Arc<Toy> {
 
     fn is_outvoted(&self) -> bool {
         self.is_outvoted.load(Relaxed)
+    }
+
+    fn rejected_members(&self) -> Vec<u64> {
+        self.rejected.lock().clone()
     }
 
     fn is_durable(&self, _: u64) -> bool {

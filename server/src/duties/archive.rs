@@ -135,6 +135,10 @@ impl Source for MemberSource {
         verdict.has_changed() || verdict.is_some()
     }
 
+    fn rejected_members(&self) -> Vec<u64> {
+        self.fence.rejected_members()
+    }
+
     fn is_durable(&self, index: u64) -> bool {
         self.node.published().durable().get() >= index
     }

@@ -6,6 +6,7 @@ use std::io::ErrorKind::NotFound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use varve_raftnode::membership::{Cluster, to_json};
@@ -13,6 +14,9 @@ use varve_state::directory::layout::OUTVOTED_MARKER;
 use varve_vfs::{DynFs, durable};
 
 use crate::seeded::RecoveryBug;
+
+/// The file in the member's directory that stores [`Fence::rejected_members`], as a JSON array.
+const REJECTED_FILE: &str = "archive-rejected";
 
 /// The contents of `member/snap/db.outvoted`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +34,8 @@ pub(crate) struct Fence {
     is_set: AtomicBool,
     /// Whether the file was written. It changes under the lock of `verdict`.
     is_stored: AtomicBool,
+    member_dir: PathBuf,
+    rejected: Mutex<Vec<u64>>,
 }
 
 impl Fence {
@@ -46,12 +52,18 @@ impl Fence {
                 Some(stored.unwrap_or(Verdict { auth_differs: true }))
             }
         };
+        let member_dir = snap_dir.parent().unwrap_or(snap_dir).to_owned();
+        // If the file is lost, the archive still has what it has received.
+        let rejected = fs.read(&member_dir.join(REJECTED_FILE)).ok();
+        let rejected = rejected.and_then(|it| serde_json::from_slice(&it).ok());
         let fence = Self {
             fs,
             path,
             verdict: watch::Sender::new(verdict),
             is_set: AtomicBool::new(verdict.is_some()),
             is_stored: AtomicBool::new(verdict.is_some()),
+            member_dir,
+            rejected: Mutex::new(rejected.unwrap_or_default()),
         };
         fence.review(cluster);
         fence
@@ -80,8 +92,32 @@ impl Fence {
             self.is_stored.load(Ordering::Relaxed) && self.fs.exists(&self.path).is_ok_and(|it| !it)
         };
         let voters = cluster.voters().map(|voter| voter.id);
-        if self.is_set() && (voters.eq([cluster.local_id]) || is_replaced()) {
+        if !self.is_set() {
+            return;
+        }
+        if is_replaced() {
             self.set(None);
+        } else if voters.eq([cluster.local_id]) {
+            self.reject(cluster.removed().collect());
+            self.set(None);
+        }
+    }
+
+    /// The IDs of the members that had been removed when an operator last overrode a verdict.
+    pub(crate) fn rejected_members(&self) -> Vec<u64> {
+        self.rejected.lock().clone()
+    }
+
+    /// Records an override for the archive. This precedes the end of the verdict, so a crash repeats it.
+    fn reject(&self, members: Vec<u64>) {
+        let (path, json) = (self.member_dir.join(REJECTED_FILE), to_json(&members));
+        *self.rejected.lock() = members;
+        if let Err(error) = durable::write_file(&*self.fs, &path, json.as_bytes(), 0o600) {
+            tracing::error!(%error, path = %path.display(), "failed to store the rejected members");
+        }
+        // This member's bases from before the difference arose have the rejected data too.
+        if let Err(error) = varve_archive::note_verdict(&self.fs, &self.member_dir) {
+            tracing::warn!(%error, "failed to record that the archive has outvoted data");
         }
     }
 

@@ -44,6 +44,9 @@ pub(crate) struct Manifest {
     /// The verdict also covers the earlier timelines of the same data directory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) outvoted_base: Option<u64>,
+    /// The IDs of the members whose data an operator has rejected by keeping an outvoted member's.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) rejected: BTreeSet<u64>,
 }
 
 /// How far a timeline has been written.

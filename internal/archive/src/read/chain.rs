@@ -151,10 +151,14 @@ impl Chain {
 
     /// What the operator has overridden by selecting the data, if anything.
     pub fn doubt(&self) -> Option<String> {
-        let name = varve_syntax::escape(self.history.accepted.first()?);
-        Some(format!(
-            "a quorum had different data than the member that wrote timeline {name}"
-        ))
+        let name = self.history.accepted.first()?;
+        let objection = if self.history.is_rejected(name) {
+            "an operator rejected the data of"
+        } else {
+            "a quorum had different data than"
+        };
+        let name = varve_syntax::escape(name);
+        Some(format!("{objection} the member that wrote timeline {name}"))
     }
 
     /// The location of the history's newest timeline.
@@ -462,7 +466,8 @@ impl Chain {
 
 /// `earliest` is the oldest base that a restore may use.
 fn describe_earliest(history: &History, earliest: Option<Name>) -> String {
-    let timelines = summarize(history).timelines;
+    let mut timelines = summarize(history).timelines;
+    timelines.retain(|timeline| !history.is_rejected(&timeline.name));
     let outvoted = timelines.into_iter().rev().find_map(|it| it.outvoted);
     let outvoted = outvoted.filter(|_| history.accepted.is_empty());
     let text = match earliest {

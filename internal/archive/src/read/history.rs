@@ -1,6 +1,6 @@
 //! Groups timelines into histories. Timelines share a history only if their entries prove it.
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use super::timeline::{Timeline, predecessors};
@@ -61,6 +61,7 @@ pub(crate) fn group(repository: &Repository, timelines: &[Arc<Timeline>]) -> Res
         }
     }
     for at in 0..histories.len() {
+        histories[at].withdraw_rejected();
         let mut others = histories[..at].iter().chain(&histories[at + 1..]);
         let successor = others.find(|other| other.supersedes(&histories[at]));
         histories[at].superseded_by = successor.map(|history| history.name().to_owned());
@@ -72,6 +73,32 @@ impl History {
     /// The name of the timeline that reaches furthest.
     pub(crate) fn name(&self) -> &str {
         &self.timelines[0].name
+    }
+
+    /// The IDs of the members whose data an operator has rejected in favor of an outvoted member's.
+    pub(crate) fn rejected_members(&self) -> BTreeSet<u64> {
+        let rejected = self.manifests().flat_map(|manifest| &manifest.rejected);
+        rejected.copied().collect()
+    }
+
+    /// Whether the timeline `name` was written by one of the [`Self::rejected_members`].
+    pub(super) fn is_rejected(&self, name: &str) -> bool {
+        let timeline = self.timelines.iter().find(|it| it.name == name);
+        let writer = timeline.and_then(|it| it.member_id());
+        writer.is_some_and(|id| self.rejected_members().contains(&id))
+    }
+
+    /// Treats the rejected members as outvoted, but only in this history: they may continue on another branch.
+    fn withdraw_rejected(&mut self) {
+        let rejected = self.rejected_members();
+        for timeline in &mut self.timelines {
+            if timeline
+                .member_id()
+                .is_some_and(|id| rejected.contains(&id))
+            {
+                Arc::make_mut(timeline).outvoted_base = Some(u64::MAX);
+            }
+        }
     }
 
     /// This history with the outvoted bases of the timeline `name` and its predecessors, instead of the sound ones.

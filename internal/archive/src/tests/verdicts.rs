@@ -105,3 +105,57 @@ fn the_next_run_reports_a_verdict_that_the_archive_has_missed() {
         site.assert_fails(Target::Index(3), "differed from a quorum's");
     }
 }
+
+/// Returns member 2, which has the quorum's data, and member 1, which the operator keeps.
+fn overridden(site: &mut Site) -> (Member, Member) {
+    let kept = forged(site);
+    site.writer = Writer::new(1, 2, "b", "token");
+    let dir = DataDir {
+        entries: repaired(&kept).entries,
+        ..DataDir::default()
+    };
+    let rejected = site.start(dir, "d");
+    outvote(&kept);
+    kept.write("d");
+    assert_eq!(site.latest(), "abcd");
+    kept.toy.rejected.lock().push(2);
+    kept.toy.is_outvoted.store(false, Relaxed);
+    kept.write("e");
+    kept.idle(2);
+    (rejected, kept)
+}
+
+#[test]
+fn an_override_withdraws_the_bases_of_the_removed_members() {
+    let mut site = Site::new();
+    let (rejected, kept) = overridden(&mut site);
+    assert_eq!(site.latest(), "Xbcde");
+    let hint = format!("--timeline {}.outvoted", kept.archiver.timeline());
+    site.assert_fails(Target::Index(3), &hint);
+    assert_eq!(accept(&site, &rejected).unwrap(), "abcde");
+
+    site.writer = Writer::new(1, 3, "c", "token");
+    let dir = DataDir {
+        entries: kept.copy().entries,
+        ..DataDir::default()
+    };
+    let joined = site.start(dir, "fg");
+    joined.idle(2);
+    assert_eq!(site.latest(), "Xbcdefg");
+    let timelines = read::timeline::load_all(&site.repository()).unwrap();
+    let newest = timelines
+        .iter()
+        .find(|it| it.member_id() == Some(3))
+        .unwrap();
+    assert_eq!(newest.sound_bases().count(), 1);
+    assert!(newest.manifest.as_ref().unwrap().rejected.contains(&2));
+}
+
+#[test]
+fn an_override_leaves_another_branch_alone() {
+    let mut site = Site::new();
+    let (rejected, _kept) = overridden(&mut site);
+    rejected.write("yz");
+    let restored = site.restore(Target::Latest, Some(rejected.archiver.timeline()));
+    assert_eq!(restored.unwrap(), "abcdyz");
+}

@@ -101,6 +101,7 @@ fn discover(
             .as_ref()
             .map(|keys| keys.id().to_owned()),
         outvoted_base: None,
+        rejected: BTreeSet::new(),
     };
     let previous = read_local(context, TIMELINE_FILE)?
         .map(|name| String::from_utf8_lossy(&name).trim().to_owned());

@@ -49,6 +49,11 @@ pub trait Source: fmt::Debug + Send + Sync {
     /// Whether a quorum has outvoted the member's data at any time since the previous call.
     fn is_outvoted(&self) -> bool;
 
+    /// The IDs of the members that an operator has removed to keep this member's outvoted data.
+    fn rejected_members(&self) -> Vec<u64> {
+        Vec::new()
+    }
+
     /// Whether the WAL has the applied entry at `index`. A member with a slow disk applies entries before that.
     fn is_durable(&self, _index: u64) -> bool {
         true

@@ -76,6 +76,10 @@ impl Pruner {
         else {
             return Ok(());
         };
+        // The timeline that rejected a member may expire before that member's timelines.
+        if let Some(manifest) = context.manifest.get() {
+            manifest.lock().rejected.extend(own.rejected_members());
+        }
         let competing: Vec<_> = histories
             .iter()
             .filter(|other| other.superseded_by.is_none() && !other.has(&context.timeline))

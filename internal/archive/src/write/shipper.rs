@@ -28,6 +28,8 @@ pub(super) struct Shipper {
     heartbeat: Option<Confirmed>,
     /// The verdict in the last heartbeat.
     outvoted_base: Option<u64>,
+    /// The source's rejected members at the last heartbeat.
+    rejected: Vec<u64>,
 }
 
 impl Shipper {
@@ -57,7 +59,8 @@ impl Shipper {
 
     /// Stores a new verdict at once, because the member may be stopping or may have no quorum.
     fn publish_verdict(&mut self, context: &Context) -> Result<()> {
-        if context.outvoted_base() != self.outvoted_base
+        if (context.outvoted_base() != self.outvoted_base
+            || context.source.rejected_members() != self.rejected)
             && let Some(manifest) = context.manifest.get()
             && let Some(started) = context.recorder.first_confirmed()
         {
@@ -161,12 +164,15 @@ impl Shipper {
             confirmed.position,
             confirmed.time,
         );
+        let rejected = context.source.rejected_members();
         let manifest = Manifest {
+            rejected: manifest.rejected.iter().chain(&rejected).copied().collect(),
             outvoted_base: context.outvoted_base(),
             ..manifest.clone()
         };
         let receipt = context.put(name, &manifest::encode(&manifest)?)?;
         self.outvoted_base = manifest.outvoted_base;
+        self.rejected = rejected;
         context.handoff.lock().heartbeats.push_back(receipt.object);
         Ok(())
     }

@@ -138,7 +138,7 @@ fn print_history(history: &HistorySummary, console: &mut Console<'_>) -> Result<
         if let Some(name) = &timeline.outvoted {
             writeln!(
                 out,
-                "  Outvoted:    that member differed from a quorum; only --timeline {} restores its data from before then",
+                "  Outvoted:    a quorum or an operator rejected that member's data; only --timeline {} restores it",
                 varve_syntax::escape(name)
             )?;
         }

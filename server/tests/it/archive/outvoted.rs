@@ -157,3 +157,59 @@ fn a_member_that_is_repaired_at_once_withdraws_its_earlier_bases() {
     let error = restore(&url, &[&first]).unwrap_err();
     assert!(error.contains("differed from a quorum's"), "{error}");
 }
+
+/// Every member archives, and the operator keeps the data of member 2 by calling `keep`.
+fn check_override(keep: impl FnOnce(&mut Group)) {
+    let archive = scratch();
+    let url = url_of(&archive);
+    let mut group = forged(&url, &["--auto-repair=false"]);
+    outvoted_name(&url);
+    for seat in [0, 1] {
+        group.seats[seat].stop();
+        group.seats[seat].flags = group.seats[2].flags.clone();
+        group.restart(seat);
+        wait_verified(&group, seat, 2);
+    }
+    assert_eq!(restore(&url, &[]).unwrap(), RIGHT);
+
+    keep(&mut group);
+    wait_verified(&group, 2, 2);
+    for is_restarted in [false, true] {
+        if is_restarted {
+            group.seats[2].stop();
+            group.restart(2);
+            group.ctl_at_last(&[2], &["put", "later", "x"]);
+            wait_verified(&group, 2, 3);
+        }
+        assert_eq!(restore(&url, &[]).unwrap(), WRONG);
+        assert_eq!(restore(&url, &["--to-revision=2"]).unwrap(), WRONG);
+        utl(&[], &["archive", "verify", "--from", &url]).unwrap();
+    }
+}
+
+#[test]
+fn removing_the_other_voters_withdraws_their_bases() {
+    check_override(|group| {
+        for seat in [0, 1] {
+            let id = group.id(1, seat);
+            wait_for("the removal", || {
+                // A member that removes itself may stop before it responds.
+                let output = group.try_ctl(&[1], &["member", "remove", &id]);
+                (output.status.success() || group.seats[seat].has_ended()).then_some(())
+            });
+        }
+    });
+}
+
+#[test]
+fn forcing_an_outvoted_member_withdraws_the_other_bases() {
+    check_override(|group| {
+        // Without a quorum, neither peer can get ahead of the forced member and fork the history.
+        group.seats[0].kill();
+        group.seats[1].kill();
+        group.seats[2].stop();
+        group.seats[2].flags.push("--force-new-cluster".to_owned());
+        group.restart(2);
+        group.seats[2].flags.pop();
+    });
+}
