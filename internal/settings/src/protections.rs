@@ -106,6 +106,9 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
     let is_tls_13 = flags.applied.get("tls-min-version") == Some("TLS1.3");
     let is_secure = |urls: &str| urls.contains("https:") || urls.contains("unixs:");
     let is_limited = |hosts: &str| !hosts.is_empty() && items(hosts).all(|host| host != "*");
+    let is_scripts = matches!(request.source, Source::Variable(_)) && !request.is_exact();
+    let is_switch = parse_bool(asked).is_ok()
+        || ["enabled", "on", "yes"].contains(&&*asked.to_ascii_lowercase());
     let setting = declaration(name);
     let has_value = || values::satisfies(flags, name, request);
     match name.strip_prefix(side).unwrap_or(name) {
@@ -114,10 +117,12 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
         "archive-key-file" if !request.is_exact() && !flags.is_on("archive") => true,
         "auto-tls" => flags.is_on(name) || side_has("cert-file"),
         // A switch such as `ETCD_TLS=true` names no certificate.
-        "cert-file" if parse_bool(asked).is_ok() => flags.is_on(name) || side_has("auto-tls"),
-        // A CA alone requires certificates, but does not make their common names users.
+        "cert-file" if is_switch => flags.is_on(name) || side_has("auto-tls"),
+        // A CA alone requires certificates. Only a client's switch does more: it makes common names users.
+        "client-cert-auth" if !side.is_empty() => flags.is_on(name) || side_has("trusted-ca-file"),
         "cert-file" | "key-file" | "client-cert-auth" => flags.is_on(name),
         // Start scripts use this name for the directory of the files that they pass with etcd's flags.
+        "certs-dir" if is_scripts && flags.is_on("cert-file") => true,
         "certs-dir" if !flags.is_on(name) => {
             let covers_peers =
                 flags.is_on("peer-trusted-ca-file") || !flags.is_on("listen-peer-urls");

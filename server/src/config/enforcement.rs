@@ -149,6 +149,7 @@ pub(super) fn check(
     let clients = Uses {
         urls: &client,
         has_metrics: has_tls(listening.metrics)
+            && flags.listen_client_urls.is_some()
             && !advertises_plaintext(advertised_client, listening),
         dials: false,
     };

@@ -83,8 +83,8 @@ bugs! {
     a_founder_that_ignores_the_leader: OtherLeaderIgnored, Recovery, 11, "state machine safety:";
     a_discarded_removal: RemovalDiscarded, Recovery, 2, "in a second cluster";
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
-    an_outvoted_member_that_serves: OutvotedMemberServes, Recovery, 1, "knows that it is outvoted";
-    a_verdict_that_a_restart_forgets: VerdictForgotten, Recovery, 1, "knows that it is outvoted";
+    an_outvoted_member_that_serves: OutvotedMemberServes, Recovery, 17, "knows that it is outvoted";
+    a_verdict_that_a_restart_forgets: VerdictForgotten, Recovery, 17, "knows that it is outvoted";
     a_join_that_is_recorded_late: JoinRecordedLate, Recovery, 1, "not healthy";
     a_promotion_of_an_operators_learner: AddedLearnerPromoted, Recovery, 1, "promoted itself";
     a_removed_joiner_that_returns: RemovedJoinerReturns, Recovery, 1, "is back after its removal";

@@ -8,7 +8,7 @@ use crate::syntax::items;
 impl Request {
     pub(crate) fn new(source: Source, subject: Subject, value: &str) -> Option<Self> {
         let is_off = |item: &str| {
-            let words = ["0", "f", "false", "n", "no", "off"];
+            let words = ["0", "disabled", "f", "false", "n", "no", "none", "off"];
             words.iter().any(|word| word.eq_ignore_ascii_case(item))
         };
         let is_harmless = matches!(subject, Subject::Setting(name) if !is_protection(name));

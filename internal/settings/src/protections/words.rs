@@ -81,8 +81,11 @@ pub(super) fn general_meaning(name: &str, is_for_peers: bool) -> Option<&'static
     let words = split(name);
     let is_in = |group: &str, word: &str| group.split(' ').any(|known| known == word);
     let has = |group: &str| words.iter().any(|word| is_in(group, word));
-    let is_about_tls = has("cert certificate certificates certs crt pem pki ssl tls")
-        && words.iter().all(|word| is_in(FILLERS, word));
+    let is_about_tls =
+        has("cert certfile certificate certificates certs crt https pem pki ssl tls")
+            && (words.iter()).all(|word| {
+                is_in(FILLERS, word) || is_in("auto certfile https key keyfile mode", word)
+            });
     let is_for_peers = is_for_peers || has("peer peers");
     is_about_tls.then(|| match (has("root trust trusted"), is_for_peers) {
         (true, true) => "peer-trusted-ca-file",

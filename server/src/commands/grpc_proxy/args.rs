@@ -211,7 +211,18 @@ impl Start {
         let has_cert = !self.cert_file.is_empty();
         let has_tls = has_cert || self.auto_tls;
         for (variable, name, value) in asked_by(variables) {
+            // A script's own name may be meant for the connection to the members, or only for some certificate.
+            let is_guess =
+                variable != format!("ETCD_{}", name.to_ascii_uppercase().replace('-', "_"));
+            let dials_tls = !self.cacert.is_empty() || !self.cert.is_empty();
+            if is_guess && (dials_tls || has_tls && matches!(name, "cert-file" | "certs-dir")) {
+                continue;
+            }
             let (is_provided, enforce) = match name {
+                "listen-client-urls" => (
+                    has_tls || !value.contains("https:"),
+                    "pass --cert-file and --key-file",
+                ),
                 "auto-tls" => (has_tls, "pass --auto-tls"),
                 "cert-file" | "key-file" => (has_cert, "pass --cert-file and --key-file"),
                 "trusted-ca-file" | "client-cert-auth" | "certs-dir" => (

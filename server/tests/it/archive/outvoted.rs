@@ -164,9 +164,10 @@ fn check_override(keep: impl FnOnce(&mut Group)) {
     let url = url_of(&archive);
     let mut group = forged(&url, &["--auto-repair=false"]);
     outvoted_name(&url);
+    let flags = group.seats[2].flags.clone();
     for seat in [0, 1] {
         group.seats[seat].stop();
-        group.seats[seat].flags = group.seats[2].flags.clone();
+        group.seats[seat].flags.clone_from(&flags);
         group.restart(seat);
         wait_verified(&group, seat, 2);
     }

@@ -81,7 +81,9 @@ fn settings_that_are_enforced_or_ask_for_nothing_start() {
         format!(
             "{PEER_CERT} --peer-trusted-ca-file=ca --listen-peer-urls=http://127.0.0.1:2,https://127.0.0.1:2"
         ),
-        format!("{CERT} --listen-metrics-urls=https://127.0.0.1:3"),
+        format!(
+            "{CERT} --listen-metrics-urls=https://127.0.0.1:3 --listen-client-urls=http://127.0.0.1:1 --advertise-client-urls=http://127.0.0.1:1"
+        ),
         format!("--proxy=on {CERT} --trusted-ca-file=ca {PEER_CERT} --peer-client-cert-auth"),
         "--client-cert-auth=false --trusted-ca-file= --auto-tls=false --tls-min-version=TLS1.3"
             .to_owned(),
@@ -217,6 +219,7 @@ fn an_advertised_https_url_does_not_excuse_a_plaintext_listener() {
         for urls in [
             "--advertise-client-urls=https://127.0.0.1:2379",
             "--advertise-client-urls=https://10.0.0.1:1 --listen-client-urls=http://127.0.0.1:1",
+            metrics,
             &format!("{metrics} --advertise-client-urls=https://127.0.0.1:2379"),
             &format!("{metrics} --listen-client-http-urls=http://0.0.0.0:4"),
         ] {

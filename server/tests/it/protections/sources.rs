@@ -559,3 +559,37 @@ fn an_etcd_that_would_ignore_the_restriction_rejects_the_rollback_file() {
     let mut server = roll_back(&etcd35("etcd"), dir.path(), loopback_address(), "app");
     server.wait_for("enable-v2 of type bool");
 }
+
+#[test]
+fn common_templates_with_redundant_names_start() {
+    accepted(
+        "",
+        &format!("{TLS}  trusted-ca-file: ca\n  peer-client-cert-auth: true\n"),
+    );
+    refused(
+        "",
+        &format!("{TLS}  peer-client-cert-auth: true\n"),
+        &["peer-client-cert-auth"],
+    );
+    accepted("ETCD_SSL_DIR=/etc/ssl ETCD_CERT_DIR=certs", TLS);
+    accepted(
+        "ETCD_TLS_ENABLED=yes --auto-tls --listen-client-urls=https://127.0.0.1:1 --advertise-client-urls=https://127.0.0.1:1",
+        "",
+    );
+    accepted("ETCD_TLS_MODE=disabled", "");
+}
+
+#[test]
+fn a_variable_about_tls_is_refused_without_tls() {
+    for name in [
+        "TLS_CERTFILE",
+        "TLS_KEY_FILE",
+        "TLS_AUTO",
+        "HTTPS",
+        "TLS_MODE",
+    ] {
+        let words = format!("ETCD_{name}=true");
+        refused(&words, "", &[&format!("ETCD_{name} would")]);
+        accepted(&words, TLS);
+    }
+}
