@@ -286,6 +286,7 @@ class Service(unittest.TestCase):
             "varveutl promote default --data-dir promoted",
             f"""systemd-run --unit by-root --service-type=notify varve --name box --data-dir {DATA} --auto-tls \
                 --listen-metrics-urls https://127.0.0.1:2381 \
+                --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \
                 --snapshot-count 1 --archive file:///srv/archive; varvectl put key 2; systemctl stop by-root""",
         ]:
             host.run(f"cd /var/lib/varve; {command}")
