@@ -252,6 +252,8 @@ fn start_once(
             let installed = ArchiveTap::install(node.state, node.store, node.v2, clock);
             (node.state, *tap) = (installed.0, Some((archiving, installed.1)));
         }
+        // Members that start in the same millisecond would otherwise draw the same timeouts, and split every vote.
+        node.config.jitter_seed ^= node.boot.node_id;
         let transport = Arc::new(peers.clone());
         Ok(Node::start(
             node.boot,
