@@ -179,7 +179,11 @@ fn the_compactor_can_write_in_the_reserve(engine: &str) {
         let deletion = txn([op_delete(delete("obsolete"))]);
         client.kv.txn(deletion).await.unwrap();
     });
-    wait_for_metric(seat, "varve_quota_reserve_active", 1);
+    // Reclaiming free pages can end the rejections, until writes have used that space too.
+    wait_for("the reserve", || {
+        with_client(seat, async |client| fill(client, same_key).await);
+        (metric(seat, "varve_quota_reserve_active") == 1).then_some(())
+    });
     wait_for_log(seat, "for Kubernetes' compactor");
 
     compact_everything(seat);
