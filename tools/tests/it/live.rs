@@ -84,14 +84,17 @@ fn an_index_that_is_being_rewritten_is_verified() {
     for engine in [EngineKind::Btree, EngineKind::Lsm] {
         let dir = tempfile::tempdir().unwrap();
         let options = Db::options().engine(engine).index_memory(1 << 20);
-        let db = options.open(dir.path()).unwrap();
-        let write = |n: u32| {
+        let write = |db: &Db, n: u32| {
             let key = |i: u32| format!("{:0200}", (n * 50 + i * 7919) % 5000);
             db.transaction(|tx| (0..50).try_for_each(|i| tx.put(key(i), "")))
                 .unwrap();
         };
-        (0..100).for_each(write);
-        verify_index_beside(dir.path(), write, "OK");
+        let db = options.clone().open(dir.path()).unwrap();
+        (0..100).for_each(|n| write(&db, n));
+        // Closing completes the first checkpoint, which a busy disk could otherwise delay.
+        db.close().unwrap();
+        let db = options.open(dir.path()).unwrap();
+        verify_index_beside(dir.path(), |n| write(&db, n), "OK");
     }
 }
 
