@@ -126,7 +126,10 @@ fn build(project: &Path, target: &Path, program: &Program) -> Result<()> {
     if !program.is_binary {
         return Ok(());
     }
-    let output = Command::new(env!("CARGO"))
+    let cargo = Path::new(env!("CARGO"));
+    let output = Command::new(cargo)
+        // rustup's proxy would obey a dependency's own toolchain file.
+        .env("RUSTC", cargo.with_file_name("rustc"))
         .args(["build", "--quiet", "--offline", "--bin", &program.binary()])
         .arg("--target-dir")
         .arg(target)
