@@ -17,7 +17,11 @@ use super::server::{DOCUMENTED_ENDPOINT, Server};
 use programs::Program;
 
 /// The features that the programs' pages ask for.
-const FEATURES: [(&str, &str); 2] = [("varve-vfs", "sim"), ("varve-mvcc", "lsm")];
+const FEATURES: [(&str, &str); 3] = [
+    ("varve-vfs", "sim"),
+    ("varve-mvcc", "lsm"),
+    ("varve-mvcc", "serde"),
+];
 
 /// Checks the programs of `commit`. The workspace is built in `target`.
 pub(super) fn check(root: &Path, target: &Path, commit: &str) -> Result<String> {
