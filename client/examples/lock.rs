@@ -12,7 +12,7 @@ async fn main() -> Result<(), Error> {
     let lock = mutex.lock().await?;
     println!("{:?} is ours", lock.key());
     tokio::select! {
-        () = lock.lost() => println!("the lock may belong to somebody else now"),
+        () = lock.lost() => println!("lost the lock; another client may hold it"),
         written = write_report(&client, &lock) => println!("written: {}", written?),
     }
     lock.unlock().await?;

@@ -1,7 +1,7 @@
 //! The name of every file in a data directory, and the checks that precede its use.
 //!
 //! Lower crates name the files inside the directories that they manage: WAL segments, Raft snapshots, an LSM store's
-//! files, and `member/archive` and `member/archive-origin`. `docs/formats/repair.md` describes the side files.
+//! files, and `member/archive` and `member/archive-*`. `docs/formats/repair.md` describes the side files.
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -46,7 +46,7 @@ pub const PROMOTION_RECEIPT: &str = "promotion";
 const PROVENANCE: &str = "recovered";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
-pub const MEMBER_ENTRIES: [&str; 15] = [
+pub const MEMBER_ENTRIES: [&str; 17] = [
     WAL,
     SNAP,
     REPAIR_JOURNAL,
@@ -62,6 +62,8 @@ pub const MEMBER_ENTRIES: [&str; 15] = [
     TIMES,
     "archive",
     "archive-origin",
+    "archive-outvoted",
+    "archive-rejected",
 ];
 
 // In `member/snap`.

@@ -54,8 +54,15 @@ impl Fence {
         };
         let member_dir = snap_dir.parent().unwrap_or(snap_dir).to_owned();
         // If the file is lost, the archive still has what it has received.
-        let rejected = fs.read(&member_dir.join(REJECTED_FILE)).ok();
-        let rejected = rejected.and_then(|it| serde_json::from_slice(&it).ok());
+        let rejected_path = member_dir.join(REJECTED_FILE);
+        let rejected = fs
+            .read(&rejected_path)
+            .and_then(|json| Ok(serde_json::from_slice(&json)?));
+        if let Err(error) = &rejected
+            && error.kind() != NotFound
+        {
+            tracing::error!(%error, path = %rejected_path.display(), "failed to read the members whose archived data was rejected");
+        }
         let fence = Self {
             fs,
             path,

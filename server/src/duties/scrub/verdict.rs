@@ -6,7 +6,7 @@ use crate::member::fence::Verdict;
 pub(super) struct Ballot<T> {
     pub(super) voter: u64,
     pub(super) hash: T,
-    /// An unconfirmed copy would repeat its source's errors, so it outvotes nobody.
+    /// An unconfirmed copy would repeat its source's errors, so it does not count toward a quorum against this member.
     pub(super) is_copy: bool,
 }
 
