@@ -4,7 +4,7 @@ use std::fmt::Debug;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
-/// Counts milliseconds from an arbitrary origin. A [`Store`](crate::Store) needs a monotonic one.
+/// Counts milliseconds from an arbitrary origin. A [`Store`](crate::store::Store) needs a monotonic one.
 pub trait Clock: Debug + Send + Sync {
     /// The time now, in milliseconds.
     fn now_ms(&self) -> u64;

@@ -68,7 +68,7 @@ pub(crate) struct Stepped {
 }
 
 /// Does one bounded part of the compaction that is next. An error is the store's end
-/// ([`Store::failure`](crate::Store::failure)): no compaction goes on after it, and who waits for one
+/// ([`Store::failure`](crate::store::Store::failure)): no compaction goes on after it, and who waits for one
 /// learns that.
 pub(crate) fn step(core: &Core) -> Result<Stepped> {
     let stepped = on_panic(|| try_step(core), || core.fail_after_panic());

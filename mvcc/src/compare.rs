@@ -38,7 +38,7 @@ impl KeyField {
     }
 }
 
-/// A condition on a [`KeyField`]; see [`ReadView::compare`](crate::ReadView::compare).
+/// A condition on a [`KeyField`]; see [`ReadView::compare`](crate::store::ReadView::compare).
 #[derive(Clone, Copy, Debug)]
 pub struct Comparison {
     field: KeyField,

@@ -1,4 +1,4 @@
-//! [`Db`], the API for embedding: a layer over [`Store`](crate::Store) that adds rollback, lazy iterators,
+//! [`Db`], the API for embedding: a layer over [`Store`](crate::store::Store) that adds rollback, lazy iterators,
 //! blocking and asynchronous watches, TTLs and automatic compaction.
 //!
 //! # Invariants

@@ -32,7 +32,7 @@ pub enum Error {
     LeaseNotFound,
     /// The lease id is in use.
     LeaseExists,
-    /// The time to live is above [`MAX_LEASE_TTL_SECONDS`](crate::MAX_LEASE_TTL_SECONDS).
+    /// The time to live is above [`MAX_LEASE_TTL_SECONDS`](crate::store::MAX_LEASE_TTL_SECONDS).
     LeaseTtlTooLarge,
     /// The operation needs the primary lessor, which runs on the leader.
     NotPrimary,
@@ -317,7 +317,7 @@ impl Error {
     }
 
     /// Passes an outcome on, and tells the backend of damage that it cannot see itself. With this, whoever
-    /// finds the store damaged has made it fail ([`Store::failure`](crate::Store::failure)).
+    /// finds the store damaged has made it fail ([`Store::failure`](crate::store::Store::failure)).
     pub(crate) fn heard<T>(view: &View, outcome: Result<T>) -> Result<T> {
         if let Err(error) = &outcome
             && error.is_damage()

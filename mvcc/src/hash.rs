@@ -109,7 +109,7 @@ fn hash_kv(
 }
 
 impl ReadView {
-    /// Like [`Store::hash_kv_while`](crate::Store::hash_kv_while), but never returns the remembered hash of a compaction.
+    /// Like [`Store::hash_kv_while`](crate::store::Store::hash_kv_while), but never returns the remembered hash of a compaction.
     #[doc(hidden)]
     pub fn hash_kv_while(
         &self,
@@ -196,7 +196,7 @@ pub(crate) fn hash_all(backend: &Backend) -> Result<u32> {
 /// use varve_mvcc::backend::{Engine, MemoryEngine};
 ///
 /// let empty = MemoryEngine::new();
-/// assert_eq!(varve_mvcc::hash_snapshot(&*empty.snapshot()?)?, 0);
+/// assert_eq!(varve_mvcc::store::hash_snapshot(&*empty.snapshot()?)?, 0);
 /// # Ok::<(), varve_mvcc::Error>(())
 /// ```
 pub fn hash_snapshot(snapshot: &dyn Snapshot) -> Result<u32> {

@@ -460,7 +460,7 @@ fn write_at(
     found?.unwrap_or(Ok(None))
 }
 
-/// For the infallible methods of a [`Store`](crate::Store), whose index has no budget. A `Db` must not call those.
+/// For the infallible methods of a [`Store`](crate::store::Store), whose index has no budget. A `Db` must not call those.
 pub(crate) fn resident<T>(read: Loaded<T>) -> T {
     read.expect("an index without a budget has all nodes in memory")
 }

@@ -97,7 +97,8 @@ pub struct LeaseCounts {
 /// # use std::sync::Arc;
 /// # use std::time::Duration;
 /// # use varve_backend::{Backend, BackendOptions, MemoryEngine};
-/// use varve_mvcc::{ManualClock, Store, StoreOptions};
+/// use varve_mvcc::ManualClock;
+/// use varve_mvcc::store::{Store, StoreOptions};
 ///
 /// let clock = Arc::new(ManualClock::new());
 /// # let backend = Backend::open(Arc::new(MemoryEngine::new()), BackendOptions::default())?;

@@ -64,15 +64,6 @@ pub use pair::{Event, Pair};
 pub use revision::Revision;
 pub use watch::WatchOptions;
 
-#[doc(hidden)]
-pub use store::{
-    ALL_WATCHERS, CompactionStep, Comparison, HashKv, KeyField, Lease, LeaseCheckpoint,
-    LeaseCounts, LeaseHandover, LeaseInfo, Lessor, Located, MAX_LEASE_TTL_SECONDS, Publish,
-    RangeOptions, RangeResult, RangeSize, ReadView, RowKey, SortOrder, SortTarget, Stamp, Stats,
-    Store, StoreExport, StoreOptions, StoredVersion, WatchError, WatchItem, WatchLimits,
-    WatchMonitor, WatchStream, WatcherProgress, WriteTxn, hash_snapshot, prefix_end,
-};
-
 pub use varve_backend as backend;
 #[cfg(feature = "btree")]
 pub use varve_backend_btree as backend_btree;

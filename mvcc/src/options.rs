@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use crate::clock::{Clock, SystemClock};
 
-/// Options for a [`Store`](crate::Store). The defaults are etcd's, except that compaction is
+/// Options for a [`Store`](crate::store::Store). The defaults are etcd's, except that compaction is
 /// throttled adaptively.
 #[derive(Clone)]
 pub struct StoreOptions {
-    /// No background thread: the caller drives [`step_compaction`](crate::Store::step_compaction) and
-    /// [`step_watchers`](crate::Store::step_watchers). For simulation and tests.
+    /// No background thread: the caller drives [`step_compaction`](crate::store::Store::step_compaction) and
+    /// [`step_watchers`](crate::store::Store::step_watchers). For simulation and tests.
     pub manual: bool,
     /// Maximum number of rows that a compaction deletes in one batch.
     pub compaction_batch_limit: usize,
@@ -24,7 +24,7 @@ pub struct StoreOptions {
     /// The minimum lease TTL. etcd uses 1.5 election timeouts, rounded up.
     pub lease_min_ttl_seconds: i64,
     /// Whether checkpointed remaining times are stored with the lease.
-    /// [`Lessor::set_checkpoint_persist`](crate::Lessor::set_checkpoint_persist) changes it later.
+    /// [`Lessor::set_checkpoint_persist`](crate::store::Lessor::set_checkpoint_persist) changes it later.
     pub lease_checkpoint_persist: bool,
     /// The interval between a lease's checkpoints. etcd uses five minutes.
     pub lease_checkpoint_interval: Duration,
@@ -37,7 +37,7 @@ pub struct StoreOptions {
     /// The minimum number of keys at which a running store writes checkpoints of its index, after
     /// compactions and substantial growth. Crash recovery then reads only newer rows. With large
     /// values or a long history, each 512 stored bytes count as a key.
-    /// [`close`](crate::Store::close) writes one regardless of this limit. The engine must provide
+    /// [`close`](crate::store::Store::close) writes one regardless of this limit. The engine must provide
     /// [a file](varve_backend::Engine::open_index) for them.
     pub hint_from_keys: usize,
     /// A metrics callback for each compaction step. It runs on the compacting thread.
@@ -87,7 +87,7 @@ pub enum Durability {
     /// log, such as the Raft WAL, holds the uncommitted writes, or if losing the most recent ones
     /// is acceptable. A crash always leaves a prefix of complete transactions.
     Batch,
-    /// Before [`WriteTxn::end_with`](crate::WriteTxn::end_with) returns.
+    /// Before [`WriteTxn::end_with`](crate::store::WriteTxn::end_with) returns.
     Immediate,
 }
 
@@ -102,8 +102,8 @@ pub enum Publish {
     /// Publish only while there are readers, and before large deletions.
     ///
     /// The first reader after many writes waits for the current transaction, or for one compaction
-    /// step (under a millisecond). A thread that holds a [`WriteTxn`](crate::WriteTxn) must not
-    /// request a [`ReadView`](crate::ReadView) or [`Stats`](crate::Stats), because it would
+    /// step (under a millisecond). A thread that holds a [`WriteTxn`](crate::store::WriteTxn) must not
+    /// request a [`ReadView`](crate::store::ReadView) or [`Stats`](crate::store::Stats), because it would
     /// deadlock.
     WhenRead,
 }

@@ -13,12 +13,12 @@ use crate::record::{Record, event_parts};
 mod tests;
 
 /// One version of a key, with its value and metadata. Returned by
-/// [`ReadView::get`](crate::ReadView::get) and [`RangeResult::pairs`](crate::RangeResult::pairs).
+/// [`ReadView::get`](crate::store::ReadView::get) and [`RangeResult::pairs`](crate::store::RangeResult::pairs).
 ///
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
-/// # use varve_mvcc::Store;
+/// # use varve_mvcc::store::Store;
 /// let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// let mut txn = store.write();
 /// txn.put("color".into(), "red".into(), 0)?;
@@ -47,7 +47,7 @@ pub struct Pair {
 
 impl Pair {
     /// Decodes an `mvccpb.KeyValue`, such as one from
-    /// [`RangeResult::kvs`](crate::RangeResult::kvs).
+    /// [`RangeResult::kvs`](crate::store::RangeResult::kvs).
     ///
     /// # Errors
     /// [`Error::BadMessage`] if the encoding is invalid.
@@ -68,7 +68,7 @@ impl Pair {
     }
 }
 
-/// A change that is delivered to a watcher; see [`WatchItem::events`](crate::WatchItem::events).
+/// A change that is delivered to a watcher; see [`WatchItem::events`](crate::store::WatchItem::events).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
     /// A key was created or updated.
@@ -90,7 +90,7 @@ pub enum Event {
 }
 
 impl Event {
-    /// Decodes an `mvccpb.Event`, such as one from [`WatchItem::Events`](crate::WatchItem::Events).
+    /// Decodes an `mvccpb.Event`, such as one from [`WatchItem::Events`](crate::store::WatchItem::Events).
     ///
     /// # Errors
     /// [`Error::BadMessage`] if the encoding is invalid.

@@ -1,4 +1,4 @@
-//! Evaluates ranges and comparisons for [`ReadView`](crate::ReadView) and [`WriteTxn`](crate::WriteTxn).
+//! Evaluates ranges and comparisons for [`ReadView`](crate::store::ReadView) and [`WriteTxn`](crate::store::WriteTxn).
 //!
 //! The index decides which keys match. Rows are read only for values and leases.
 
@@ -68,7 +68,7 @@ impl Query<'_> {
         })
     }
 
-    /// See [`ReadView::answer_bytes`](crate::ReadView::answer_bytes).
+    /// See [`ReadView::answer_bytes`](crate::store::ReadView::answer_bytes).
     pub(crate) fn answer_bytes(&self, o: &RangeOptions) -> Result<Option<u64>> {
         let now = self.at(o.revision)? == self.revision;
         let Keys::Range(bounds) = Keys::of(&o.key, &o.end) else {
@@ -157,7 +157,7 @@ impl Query<'_> {
         })
     }
 
-    /// See [`ReadView::compare`](crate::ReadView::compare).
+    /// See [`ReadView::compare`](crate::store::ReadView::compare).
     pub(crate) fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
         resident(comparison.holds(self.index, Keys::of(key, end), self.revision))
     }

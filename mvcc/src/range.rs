@@ -19,8 +19,8 @@ mod tests;
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
-/// # use varve_mvcc::Store;
-/// use varve_mvcc::{RangeOptions, SortOrder};
+/// # use varve_mvcc::store::Store;
+/// use varve_mvcc::store::{RangeOptions, SortOrder};
 /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// # for key in ["/a/1", "/a/2", "/a/3", "/b"] {
 /// #     let mut txn = store.write();
@@ -168,7 +168,7 @@ impl RangeResult {
     }
 }
 
-/// The rows that match a range request; see [`ReadView::locate`](crate::ReadView::locate).
+/// The rows that match a range request; see [`ReadView::locate`](crate::store::ReadView::locate).
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Located {
     /// Rows to load, in the order of the result.

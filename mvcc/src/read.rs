@@ -38,7 +38,7 @@ pub(crate) struct Published {
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
-/// # use varve_mvcc::{RangeOptions, Store};
+/// # use varve_mvcc::store::{RangeOptions, Store};
 /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// let before = store.read();
 /// let mut txn = store.write();
@@ -136,7 +136,7 @@ impl ReadView {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// for value in ["red", "green"] {
     ///     let mut txn = store.write();
@@ -168,9 +168,9 @@ impl ReadView {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// use std::cmp::Ordering;
-    /// use varve_mvcc::{Comparison, KeyField};
+    /// use varve_mvcc::store::{Comparison, KeyField};
     ///
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// let unchanged = Comparison::new(KeyField::ModRevision, Ordering::is_le, store.revision());
@@ -191,8 +191,9 @@ impl ReadView {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
-    /// use varve_mvcc::{Pair, RangeOptions};
+    /// # use varve_mvcc::store::Store;
+    /// use varve_mvcc::Pair;
+    /// use varve_mvcc::store::RangeOptions;
     ///
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// # let mut txn = store.write();
@@ -222,7 +223,7 @@ impl ReadView {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::{RangeOptions, Store};
+    /// # use varve_mvcc::store::{RangeOptions, Store};
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// # let mut txn = store.write();
     /// # txn.put("/a/1".into(), "x".into(), 0)?;

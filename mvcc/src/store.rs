@@ -136,7 +136,7 @@ impl Store {
     /// ```
     /// # use std::sync::Arc;
     /// use varve_mvcc::backend::{Backend, BackendOptions, MemoryEngine};
-    /// use varve_mvcc::{Store, StoreOptions};
+    /// use varve_mvcc::store::{Store, StoreOptions};
     ///
     /// let batch = BackendOptions { batch_limit: 500, ..BackendOptions::default() };
     /// let backend = Backend::open(Arc::new(MemoryEngine::new()), batch)?;
@@ -250,7 +250,7 @@ impl Store {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # let store = varve_mvcc::Store::open_engine(Arc::new(MemoryEngine::new()))?;
+    /// # let store = varve_mvcc::store::Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// store.write_with(|txn| txn.put("color".into(), "red".into(), 0))?;
     /// assert_eq!(store.revision(), 2);
     /// # Ok::<(), varve_mvcc::Error>(())
@@ -272,7 +272,7 @@ impl Store {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// let stores = [(); 2].map(|()| Store::open_engine(Arc::new(MemoryEngine::new())));
     /// let [one, other] = stores;
     /// let (one, other) = (one?, other?);
@@ -359,7 +359,7 @@ impl Store {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// # let mut txn = store.write();
     /// # txn.put("color".into(), "red".into(), 0)?;
@@ -462,7 +462,7 @@ impl Store {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// use varve_mvcc::backend::Export;
     ///
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;

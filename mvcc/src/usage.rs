@@ -36,7 +36,7 @@ pub struct StoredVersion<'a> {
 }
 
 impl ReadView {
-    /// Measures a range in logarithmic time. `end` is as in [`RangeOptions`](crate::RangeOptions).
+    /// Measures a range in logarithmic time. `end` is as in [`RangeOptions`](crate::store::RangeOptions).
     ///
     /// The byte count can reflect overwrites that are newer than this view.
     pub fn range_size(&self, key: &[u8], end: &[u8]) -> RangeSize {

@@ -52,7 +52,8 @@ use watcher::StreamId;
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
-/// # use varve_mvcc::{Store, WatchOptions};
+/// # use varve_mvcc::WatchOptions;
+/// # use varve_mvcc::store::Store;
 /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// let reader = std::thread::current();
 /// let stream = store.watch_stream(Arc::new(move || reader.unpark()));

@@ -49,7 +49,7 @@ const RUN_ROWS: usize = 4096;
 /// The exclusive writer of a store. Its changes share one revision and become visible together when it ends.
 ///
 /// Only [`end`](Self::end) and its variants keep the changes. Dropping a transaction that has any, including through `?` or a
-/// panic, [fails the store](crate::Store::failure), because it cannot roll back. Reopening then finds what a crash before that
+/// panic, [fails the store](crate::store::Store::failure), because it cannot roll back. Reopening then finds what a crash before that
 /// transaction would have left. To continue after an error, check all preconditions before the first write, or use
 /// [`Transaction`](crate::Transaction), which rolls back.
 ///
@@ -59,7 +59,7 @@ const RUN_ROWS: usize = 4096;
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
-/// # use varve_mvcc::Store;
+/// # use varve_mvcc::store::Store;
 /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// let mut txn = store.write();
 /// txn.put("from".into(), "90".into(), 0)?;
@@ -163,7 +163,7 @@ impl<'a> WriteTxn<'a> {
         self.query(|query| query.get(key.as_ref(), 0))
     }
 
-    /// Like [`ReadView::compare`](crate::ReadView::compare), including this transaction's own writes.
+    /// Like [`ReadView::compare`](crate::store::ReadView::compare), including this transaction's own writes.
     pub fn compare(&self, key: &[u8], end: &[u8], comparison: &Comparison) -> bool {
         self.query(|query| query.compare(key, end, comparison))
     }
@@ -290,7 +290,8 @@ impl<'a> WriteTxn<'a> {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::{Error, Store};
+    /// # use varve_mvcc::Error;
+    /// # use varve_mvcc::store::Store;
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// for value in ["red", "green"] {
     ///     let mut txn = store.write();

@@ -74,13 +74,6 @@ pub mod transport {
         PeerUrl, Peers, ReceiveError, Scheme, encode_message,
     };
 }
-#[doc(hidden)]
-pub use transport::{
-    AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download, Frame,
-    HistogramFigures, LatencyFigures, MemberFigures, MessageDecoder, Output, PeerBody, PeerClient,
-    PeerConfig, PeerError, PeerFigures, PeerHost, PeerListener, PeerTimings, PeerUrl, Peers,
-    ReceiveError, Scheme, encode_message,
-};
 
 pub use http;
 pub use http_body;

@@ -39,14 +39,14 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::Semaphore;
+use varve_machine::auth::Identity;
+use varve_machine::propose;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_rpc::{
     Code, EncodedMessage, Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError,
     Services, Status, decode, undecodable,
 };
-use varve_state::auth::Identity;
-use varve_state::propose;
 use varve_telemetry::spans::Tracer;
 
 use crate::admission::cost::Demand;

@@ -41,11 +41,13 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_diagnosis::advice::Advice;
+use varve_diagnosis::remedy::{Remedy, Subject};
 use varve_settings::flags::Flags;
 use varve_settings::gates::Gates;
 use varve_settings::sources::{self, Request};
-use varve_state::directory::advice;
-use varve_state::directory::layout::DataDir;
+use varve_state::directory::{absolute, subject};
+use varve_state::layout::DataDir;
 
 pub use archive::ArchiveConfig;
 pub(crate) use automation::Automation;
@@ -56,12 +58,11 @@ pub use http_proxy::HttpProxyConfig;
 pub(crate) use join::JoinConfig;
 pub(crate) use limits::LimitLists;
 pub(crate) use passwords::mask_message;
+pub use varve_machine::{AuthConfig, CompatVersion, EngineKind, JwtConfig, TokenKind};
 pub(crate) use varve_settings::gates::Gate;
 pub(crate) use varve_settings::parse_engine;
 pub use varve_settings::{ConfigError, ConsoleMode, Environment, ProxyMode, Warning};
-pub use varve_state::{
-    AuthConfig, CompatVersion, EngineKind, InitialCluster, JwtConfig, TokenKind,
-};
+pub use varve_state::InitialCluster;
 pub use varve_syntax::{Scheme, Url};
 pub use varve_telemetry::logging::{LogFormat, LogLevel, LogOutput, LogRotation};
 pub use varve_telemetry::spans::TracingConfig;
@@ -394,30 +395,30 @@ impl Config {
     }
 
     /// This member, for the commands in a message.
-    pub(crate) fn subject(&self) -> advice::Subject {
+    pub(crate) fn subject(&self) -> Subject {
         let dir = DataDir::new(&self.data_dir, self.wal_dir.as_deref());
         let token = Some(&*self.initial_cluster_token);
-        advice::Subject {
+        Subject {
             recover: self.origin.invocation.recover_command(&self.name),
             engine: self.engine.map_or_default(|it| it.to_string()),
-            config_file: self.origin.file.as_deref().map(advice::absolute),
+            config_file: self.origin.file.as_deref().map(absolute),
             overrides: self.origin.overrides.clone(),
-            ..advice::subject(&dir, token)
+            ..subject(&dir, token)
         }
     }
 
     /// The error's advice, with the next command for this member.
     #[doc(hidden)]
-    pub fn advise(&self, error: &varve_state::StartError) -> Option<String> {
+    pub fn advise(&self, error: &varve_machine::StartError) -> Option<String> {
         Some(error.next_step()?.for_member(&self.subject()))
     }
 
     /// The same for programs: the codes of the advice and of its remedy, and that remedy's command or flag.
     #[doc(hidden)]
-    pub fn remedy(&self, step: Option<advice::Advice>) -> [Option<String>; 3] {
+    pub fn remedy(&self, step: Option<Advice>) -> [Option<String>; 3] {
         [
             step.map(|it| it.code.to_owned()),
-            step.and_then(|it| it.remedy).map(advice::Remedy::code),
+            step.and_then(|it| it.remedy).map(Remedy::code),
             step.and_then(|it| it.command(&self.subject())),
         ]
     }

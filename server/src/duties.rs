@@ -22,7 +22,7 @@
 //!
 //! # Duties of every member
 //! It publishes its name and URLs ([`publish`]), raises the NOSPACE alarm for itself ([`quota_alarm`]), and
-//! takes its own storage to the cluster version (`varve_state::apply::stored_versions`). It notes the time of revisions ([`times`]). With `--archive` it archives what it applies
+//! takes its own storage to the cluster version (`varve_machine::apply::stored_versions`). It notes the time of revisions ([`times`]). With `--archive` it archives what it applies
 //! ([`archive`]). It verifies its database ([`scrub`]), reports a stuck disk ([`shedding`]), and requests its own promotion
 //! after a rejoin ([`promotion`]). It warns about and recovers from a nearly full database ([`nospace`]).
 pub(crate) mod archive;

@@ -111,7 +111,7 @@ pub(crate) async fn stopped() -> io::Result<()> {
 /// Tells the service manager that clients are served.
 pub(crate) fn ready() {
     let socket = std::env::var_os("NOTIFY_SOCKET");
-    if let Err(error) = crate::notify(socket.as_deref(), "READY=1") {
+    if let Err(error) = crate::notify::notify(socket.as_deref(), "READY=1") {
         tracing::warn!(%error, "failed to notify the service manager");
     }
 }

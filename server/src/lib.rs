@@ -12,7 +12,7 @@
 //! | [`EngineKind`], [`backend`] | Select or implement a storage engine |
 //! | [`allow_mincore`] | Speed up cold reads, unless a system call filter forbids it |
 //!
-//! The modules [`advanced`], [`commands`] and [`rpc`] mainly serve the `varve` binary.
+//! The modules [`advanced`] and [`commands`] mainly serve the `varve` binary.
 //!
 //! # Invariants
 //!
@@ -44,7 +44,6 @@ mod peers;
 
 mod config;
 mod notify;
-pub mod rpc;
 mod runtime;
 mod seeded;
 /// Entry points for the fuzz targets in `dev/fuzz/`.
@@ -56,16 +55,17 @@ pub mod fuzzing {
     pub use crate::observe::fuzzing::{audit_search, key_text};
     #[cfg(feature = "failpoints")]
     pub use crate::run::failpoints::fuzz_settings as failpoint_settings;
-    pub use varve_state::auth::fuzzing::token;
+    pub use varve_machine::auth::fuzzing::token;
 }
 
 pub use config::{Config, EngineKind, Url};
 pub use embed::{BoundServer, Server, ServerBuilder};
+pub use run::run;
 /// The storage engine traits for [`ServerBuilder::custom_engine`].
 pub use varve_backend as backend;
 /// The client that [`Server::client`] returns.
 pub use varve_client as client;
-pub use varve_state::StartError;
+pub use varve_machine::StartError;
 #[doc(hidden)]
 pub use varve_telemetry::logging::fatal_line_as;
 pub use varve_vfs::allow_mincore;
@@ -91,18 +91,8 @@ pub mod advanced {
     };
     pub use crate::notify::notify;
     pub use crate::observe::logging::init as init_logging;
-    pub use crate::run::{repair_is_scheduled, restart_may_help, run};
+    pub use crate::run::{repair_is_scheduled, restart_may_help};
 }
-#[doc(hidden)]
-pub use advanced::{
-    Access, Archive, ArchiveConfig, ArchiveError, AuthConfig, AutoCompaction, Chain, Changes,
-    CompatVersion, ConfigError, ConsoleMode, CorruptionChecks, Discovery, Environment, FATAL,
-    Frame, FreelistKind, HttpProxyConfig, Identity, InitialCluster, JwtConfig, LeaseCheckpoints,
-    LogFormat, LogGuard, LogLevel, LogOutput, LogRotation, MemberPlace, MetricsLevel, Moment,
-    Parsed, ProxyMode, Reached, Recovered, ReplayError, RestoreOptions, Rewind, Run, Scheme,
-    TokenKind, TracingConfig, Warning, client_urls, create, fatal_line, heap, init_logging, notify,
-    repair_is_scheduled, restart_may_help, restore_archive, rewind, run, trial_restore,
-};
 
 #[cfg(doctest)]
 #[doc = include_str!("../../docs/guide/src/embedding-the-server.md")]

@@ -7,8 +7,8 @@ use std::io::ErrorKind;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use varve_state::StartError;
-use varve_state::directory::layout::DataDir;
+use varve_machine::StartError;
+use varve_state::layout::DataDir;
 use varve_telemetry::profile::heap;
 use varve_vfs::RealFs;
 

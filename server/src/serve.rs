@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use tokio::runtime::{Builder, Handle, Runtime};
+use varve_machine::StartError;
 use varve_raftnode::work_before_sleep;
-use varve_state::StartError;
 
 pub(crate) use self::listeners::{Connector, max_message_bytes};
 use self::stop::Tasks;

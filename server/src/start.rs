@@ -28,12 +28,13 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use varve_archive::{ArchiveThreads, SystemClock, unix_ms};
-use varve_mvcc::Store;
-use varve_raftnode::{Node, PeerTimings, Peers};
+use varve_diagnosis::advice;
+use varve_machine::{Seeded, StartError};
+use varve_mvcc::store::Store;
+use varve_raftnode::Node;
+use varve_raftnode::transport::{PeerTimings, Peers};
 use varve_rpc::RpcError;
 use varve_state::database::CustomEngine;
-use varve_state::directory::advice;
-use varve_state::{Seeded, StartError};
 use varve_tls::ClientTls;
 use varve_vfs::{DynFs, OpenOptions, available_bytes, owner};
 
@@ -196,7 +197,7 @@ pub(crate) fn peer_access(
         Some(files) => Some(files.client()?),
         None => None,
     };
-    let client = varve_raftnode::PeerClient::new(tls.clone(), timings)
+    let client = varve_raftnode::transport::PeerClient::new(tls.clone(), timings)
         .from_address(config.member_local_address);
     Ok((tls, timings, PeerClient::new(client)))
 }

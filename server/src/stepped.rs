@@ -17,13 +17,14 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::{Mutex, RwLock};
-use varve_mvcc::{ManualClock, Store};
+use varve_machine::StartError;
+use varve_machine::apply::compat::minor;
+use varve_mvcc::ManualClock;
+use varve_mvcc::store::Store;
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{Node, Role, StateMachine, Stepper, Transport};
 use varve_rpc::Budget;
-use varve_state::StartError;
-use varve_state::apply::compat::minor;
 use varve_vfs::DynFs;
 
 use crate::api::Api;
@@ -59,9 +60,9 @@ pub use process::{Exit, Flags, Process};
 pub use recovery::{Recovery, RepairProgress};
 #[cfg(feature = "seeded-bugs")]
 pub use varve_backend_lsm::SeededBug as EngineBug;
-pub use varve_state::Seeded;
+pub use varve_machine::Seeded;
 #[cfg(feature = "seeded-bugs")]
-pub use varve_state::SeededBug;
+pub use varve_machine::SeededBug;
 #[doc(hidden)]
 pub use {call::Responses, network::PeerMessage, process::Simulation};
 
@@ -345,7 +346,7 @@ impl Member {
     /// The database could not be read.
     pub fn is_ready_to_downgrade(&self) -> Result<bool, StartError> {
         let view = self.store().backend().view();
-        Ok(varve_state::apply::stored_versions::storage_version(&view)?.is_none())
+        Ok(varve_machine::apply::stored_versions::storage_version(&view)?.is_none())
     }
 
     /// What the cluster is being downgraded to, such as `(3, 5)`, as far as this member knows.
@@ -354,7 +355,7 @@ impl Member {
     /// The database could not be read.
     pub fn downgrade_target(&self) -> Result<Option<(u32, u32)>, StartError> {
         let downgrade =
-            varve_state::apply::downgrade::Downgrade::load(&self.store().backend().view());
+            varve_machine::apply::downgrade::Downgrade::load(&self.store().backend().view());
         let downgrade = downgrade.map_err(|error| StartError::Other(error.to_string()))?;
         Ok(downgrade.target().and_then(minor))
     }

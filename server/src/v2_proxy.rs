@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use varve_machine::StartError;
 use varve_proxy::v2::{ClusterUrls, Handler, MemberSource, Members};
-use varve_raftnode::PeerTimings;
+use varve_raftnode::transport::PeerTimings;
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{ConnOptions, Endpoint};
-use varve_state::StartError;
-use varve_state::directory::layout;
+use varve_state::layout;
 use varve_tls::TlsFiles;
 
 use crate::config::{Config, Discovery, ProxyMode};
@@ -101,7 +101,8 @@ impl MemberSource for PeerSource {
 /// Starts from the peer URLs of the previous run, or else from those that the flags lead to.
 async fn open_members(config: &Config) -> Result<Members<PeerSource>, StartError> {
     let tls = Some(peer_tls(config).client()?);
-    let client = varve_raftnode::PeerClient::new(tls, PeerTimings::new(config.election_timeout));
+    let client =
+        varve_raftnode::transport::PeerClient::new(tls, PeerTimings::new(config.election_timeout));
     let (dir, proxy) = (config.data_dir.join(layout::PROXY), &config.http_proxy);
     let members = Members::open(
         &dir,

@@ -216,8 +216,10 @@ fn every_suggested_command_parses() {
             }
             "varve" => {
                 let args: Vec<_> = words.map(|it| it.replace("HOST", "a.invalid")).collect();
-                let parsed =
-                    varve_server::Config::parse(&args, &varve_server::Environment::default());
+                let parsed = varve_server::Config::parse(
+                    &args,
+                    &varve_server::advanced::Environment::default(),
+                );
                 assert!(parsed.is_ok(), "{line}: {parsed:?}");
                 continue;
             }

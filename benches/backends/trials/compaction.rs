@@ -3,7 +3,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_vfs::RealFs;
 
 use crate::ours;

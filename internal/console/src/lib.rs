@@ -71,7 +71,6 @@
 mod cluster;
 mod console;
 mod pages;
-#[doc(hidden)]
 pub mod probe;
 mod serve;
 mod site;

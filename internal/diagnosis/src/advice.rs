@@ -2,8 +2,9 @@
 //!
 //! Each message has at most one [`Remedy`], and names the guide's section for the cases in which that does not help. It has
 //! none if only the operator can tell which data is right.
+use varve_syntax::shell;
+
 use crate::remedy::{Remedy, Subject};
-use crate::shell;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Advice {

@@ -8,21 +8,16 @@
 //!
 //! The `reports` module defines the JSON that a Varve member serves under `/varve/`.
 #![forbid(unsafe_code)]
+#![allow(missing_docs, reason = "only the other Varve crates use these items")]
 
-#[doc(hidden)]
 pub mod advice;
-#[doc(hidden)]
 pub mod failure;
-#[doc(hidden)]
 pub mod merge;
 mod metrics;
 pub mod prefixes;
-#[doc(hidden)]
 pub mod remedy;
 pub mod reports;
 mod rules;
-#[doc(hidden)]
-pub mod shell;
 pub mod units;
 
 pub use metrics::{Bucket, Metrics};
@@ -30,7 +25,6 @@ pub use rules::{
     Examined, Finding, OUTVOTED, Weight, diagnose, diagnose_with_space, is_nearly_full,
     lacks_quorum, name_of, replication, unassessed_disks,
 };
-#[doc(hidden)]
 pub use rules::{
     NO_LEADER_SEEN, PROMOTE_STANDBY, Probed, Program, check_expiry, checklist, diagnose_probed,
     own_urls, usable_urls,

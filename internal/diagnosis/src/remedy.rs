@@ -3,7 +3,7 @@
 //! `server/tests/it/cluster/remedies.rs` runs each one as printed, and does not compile until a new one has a test.
 use std::path::PathBuf;
 
-use crate::shell;
+use varve_syntax::shell;
 
 /// In the order of what they lose. A message gives the first one that can work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

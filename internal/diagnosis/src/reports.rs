@@ -12,15 +12,12 @@
 use serde::{Deserialize, Serialize};
 
 /// The response header with the cluster ID.
-#[doc(hidden)]
 pub const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
 /// The response header with the member ID.
-#[doc(hidden)]
 pub const MEMBER_ID_HEADER: &str = "x-varve-member-id";
 
 /// Adds the parameter that makes every member but `id` reject the request. Any member may respond for the ID 0, under
 /// which a gRPC proxy lists itself.
-#[doc(hidden)]
 #[must_use]
 pub fn for_member(path: &str, id: u64) -> String {
     let separator = if path.contains('?') { '&' } else { '?' };

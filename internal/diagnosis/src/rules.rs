@@ -50,7 +50,6 @@ impl Examined<'_> {
     }
 
     /// The member's quota in bytes, if it is known. It is not positive if the quota is disabled.
-    #[doc(hidden)]
     pub fn quota(&self) -> Option<i64> {
         // Only etcd 3.6 and later have it in the status, but all have the metric.
         let from_status = self.status.ok().map(|status| status.db_size_quota);
@@ -62,7 +61,6 @@ impl Examined<'_> {
 }
 
 /// An [`Examined`] member, with the cause of its failure.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug)]
 pub struct Probed<'a> {
     pub examined: Examined<'a>,
@@ -230,7 +228,6 @@ pub fn diagnose_with_space(
 }
 
 /// Like [`diagnose_with_space`], for callers that know why each request failed.
-#[doc(hidden)]
 pub fn diagnose_probed(
     probed: &[Probed<'_>],
     alarms: Option<&[AlarmMember]>,

@@ -34,7 +34,6 @@ mod table;
 mod text;
 mod time;
 
-#[doc(hidden)]
 pub use self::{
     filter::{Filter, Undecided},
     header::{Header, Metadata, Owner, identify},

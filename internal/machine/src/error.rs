@@ -42,7 +42,7 @@ pub enum StartError {
     Raft(#[from] varve_raftnode::Error),
     /// The connections to other members.
     #[error(transparent)]
-    Peers(#[from] varve_raftnode::PeerError),
+    Peers(#[from] varve_raftnode::transport::PeerError),
     /// Certificates for connections to other members.
     #[error(transparent)]
     Tls(#[from] varve_tls::TlsError),
@@ -107,7 +107,6 @@ pub enum StartError {
         reason: String,
         /// What an operator can do in this state.
         advice: &'static str,
-        #[doc(hidden)]
         step: Advice,
     },
     /// Something else.
@@ -116,7 +115,6 @@ pub enum StartError {
 }
 
 impl StartError {
-    #[doc(hidden)]
     pub fn unrecovered(cause: Option<Self>, reason: String, advice: Advice) -> Self {
         Self::Unrecovered {
             cause: cause.map(Box::new),
@@ -127,7 +125,6 @@ impl StartError {
     }
 
     /// The command that converts the database in `snap_dir`, which is `member/snap` in a data directory.
-    #[doc(hidden)]
     pub fn conversion(snap_dir: &Path, to: EngineKind) -> String {
         Remedy::Convert.command(&Subject {
             data_dir: snap_dir.ancestors().nth(2).unwrap_or(snap_dir).to_owned(),
@@ -142,7 +139,6 @@ impl StartError {
     }
 
     /// The advice with its remedy.
-    #[doc(hidden)]
     pub fn next_step(&self) -> Option<Advice> {
         if let Self::Unrecovered { step, .. } = self {
             Some(*step)

@@ -1,7 +1,8 @@
 //! The last applied entry's fingerprint, which each commit stores as the engine's stamp (`docs/formats/repair.md`).
 use varve_archive::Position;
 use varve_backend::{Snapshot, Stamp};
-use varve_mvcc::{WriteTxn, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::WriteTxn;
 use varve_proto::raftpb::{Entry, EntryType};
 
 /// The first word of a stamp has the format in its lowest byte, and flags above it.

@@ -1,22 +1,19 @@
 //! The replicated state machine of a Varve member.
 //!
-//! **This crate is internal to Varve.** `varve-state` and `varve-server` re-export its public types.
+//! **This crate is internal to Varve.** It can change in any release.
 //!
 //! It applies Raft log entries to the key-value store, the auth store and the membership. It knows no data directory,
-//! opens no sockets, parses no flags and records no metrics. The hidden modules may change in any release.
+//! opens no sockets, parses no flags and records no metrics.
 #![forbid(unsafe_code)]
+#![allow(missing_docs, reason = "only the other Varve crates use these items")]
 
-#[doc(hidden)]
 pub mod apply;
-#[doc(hidden)]
 pub mod auth;
 mod auth_config;
 mod compat_version;
 mod engine_kind;
 mod error;
-#[doc(hidden)]
 pub mod fingerprint;
-#[doc(hidden)]
 pub mod propose;
 mod seeded;
 

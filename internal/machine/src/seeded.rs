@@ -41,7 +41,6 @@ impl Seeded {
         Self { bug: Some(bug) }
     }
 
-    #[doc(hidden)]
     pub fn engine(self) -> varve_backend_lsm::Seeded {
         match self.bug {
             Some(SeededBug::Engine(bug)) => varve_backend_lsm::Seeded::one(bug),
@@ -61,22 +60,18 @@ impl Seeded {
         self.bug == Some(SeededBug::LogReleasedEarly)
     }
 
-    #[doc(hidden)]
     pub fn revokes_in_any_term(self) -> bool {
         self.bug == Some(SeededBug::RevokedByOldLeader)
     }
 
-    #[doc(hidden)]
     pub fn answers_early(self) -> bool {
         self.bug == Some(SeededBug::AnsweredBeforeCommit)
     }
 
-    #[doc(hidden)]
     pub fn forgets_downgrades(self) -> bool {
         self.bug == Some(SeededBug::ForgottenDowngrade)
     }
 
-    #[doc(hidden)]
     pub fn permits_when_proposed(self) -> bool {
         self.bug == Some(SeededBug::PermittedWhenProposed)
     }
@@ -89,7 +84,6 @@ impl Seeded {
 #[cfg(not(feature = "seeded-bugs"))]
 #[expect(clippy::unused_self, reason = "the same methods as with the feature")]
 impl Seeded {
-    #[doc(hidden)]
     pub fn engine(self) -> varve_backend_lsm::Seeded {
         varve_backend_lsm::Seeded::default()
     }
@@ -106,7 +100,6 @@ impl Seeded {
         false
     }
 
-    #[doc(hidden)]
     pub fn permits_when_proposed(self) -> bool {
         false
     }
@@ -115,17 +108,14 @@ impl Seeded {
         false
     }
 
-    #[doc(hidden)]
     pub fn revokes_in_any_term(self) -> bool {
         false
     }
 
-    #[doc(hidden)]
     pub fn answers_early(self) -> bool {
         false
     }
 
-    #[doc(hidden)]
     pub fn forgets_downgrades(self) -> bool {
         false
     }

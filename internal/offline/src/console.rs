@@ -7,10 +7,8 @@ use std::process::ExitCode;
 
 use anyhow::Result;
 
-#[doc(hidden)]
 mod progress;
 
-#[doc(hidden)]
 pub use progress::Progress;
 
 /// What a shell reports of a program that a closed pipe ended: `etcd-dump-wal | head` is no failure to
@@ -46,7 +44,6 @@ impl<'a> Console<'a> {
     }
 
     /// Warns on standard error that the output may be outdated or unverified.
-    #[doc(hidden)]
     pub fn warn(&mut self, what: &dyn std::fmt::Display) -> Result<()> {
         self.tell("33", "warning", what)
     }
@@ -134,7 +131,6 @@ pub(crate) fn report(who: &str, error: &anyhow::Error, code: u8) -> u8 {
 }
 
 /// By the habits of <https://no-color.org> and of terminals that cannot.
-#[doc(hidden)]
 pub fn terminal_shows_colours() -> bool {
     let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
     // The classic Windows console prints escape sequences literally.

@@ -22,7 +22,6 @@ mod file;
 mod foreign;
 mod freeze;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod fuzzing;
 mod get;
 mod hash;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value as Json, json};
 use varve_proto::walpb;
-use varve_state::directory::layout::{DB, LSM, RECEIVED_DB_SUFFIX};
 use varve_state::directory::locate::{Kind, Located, locate};
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::layout::{DB, LSM, RECEIVED_DB_SUFFIX};
+use varve_state::read_only::ReadOnlyFs;
 use varve_wal::Wal;
 
 use crate::console::{Console, is_broken_pipe};
@@ -18,7 +18,6 @@ use crate::wal_reader::check_one_wal;
 
 mod args;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod fuzzing;
 mod snapshot;
 mod store;

@@ -14,14 +14,12 @@ mod decoder;
 mod deleted;
 mod filter;
 #[cfg(feature = "fuzzing")]
-#[doc(hidden)]
 pub mod fuzzing;
 pub(crate) mod json;
 mod list;
 mod listing;
 mod outcome;
 mod raw;
-#[doc(hidden)]
 mod replay;
 mod start;
 mod stat;
@@ -29,7 +27,6 @@ pub(crate) mod text;
 pub(crate) mod verify;
 
 pub use args::Cli;
-#[doc(hidden)]
 pub use replay::ReplayFlags;
 
 use crate::console::Console;

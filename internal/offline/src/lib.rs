@@ -2,7 +2,7 @@
 //!
 //! **This crate is internal to Varve.** It can change in any release.
 //!
-//! The hidden items are an internal interface to `varve-tools`, which has the binaries, and may change in any release.
+//! The binaries are in `varve-tools`.
 //!
 //! # Invariants
 //!
@@ -10,6 +10,7 @@
 //! 2. `varveutl` modifies only the data directories of stopped members.
 //! 3. The dump tools also build for Windows.
 #![forbid(unsafe_code)]
+#![allow(missing_docs, reason = "only the other Varve crates use these items")]
 #![cfg_attr(
     not(unix),
     allow(
@@ -23,18 +24,12 @@ pub mod console;
 pub mod dump_db;
 pub mod dump_snap;
 pub mod dump_wal;
-#[doc(hidden)]
 pub mod flags;
-#[doc(hidden)]
 pub mod go_text;
-#[doc(hidden)]
 pub mod id;
-#[doc(hidden)]
 pub mod json_text;
 mod objects;
-#[doc(hidden)]
 pub mod table;
 #[cfg(unix)]
 pub mod utl;
-#[doc(hidden)]
 pub mod wal_reader;

@@ -19,7 +19,6 @@ use crate::flags::hints::guesses;
 use crate::flags::{Invocation, Syntax};
 
 mod archive;
-#[doc(hidden)]
 pub mod args;
 mod certs;
 mod completion;
@@ -44,7 +43,6 @@ mod verify;
 use args::{Cli, Command, SnapshotCommand, one_file};
 
 /// Every command and flag.
-#[doc(hidden)]
 pub fn command_line() -> clap::Command {
     Cli::command()
 }
@@ -65,7 +63,6 @@ pub fn main() -> ExitCode {
 }
 
 /// Parses the arguments after the program's name. Help is returned as an error.
-#[doc(hidden)]
 pub fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
     let root = Cli::command();
     let invocation = Invocation::split(&root, Syntax::Etcdctl, args)?;
@@ -92,7 +89,6 @@ pub fn parse(args: Vec<OsString>) -> Result<Cli, clap::Error> {
 }
 
 /// Runs a command and returns its exit code.
-#[doc(hidden)]
 pub fn execute(cli: &Cli) -> u8 {
     match with_console(|console| run(cli, console)) {
         Ok(code) => code,

@@ -16,7 +16,6 @@ use varve_tls::TlsError;
 use crate::with_causes;
 use connector::Connector;
 pub use connector::Dialing;
-#[doc(hidden)]
 pub use once::{FetchError, send_once};
 
 /// Redirects followed for one request, as Go does.
@@ -54,7 +53,6 @@ where
     }
 
     /// Like [`new`](Self::new), with a `Proxy-Authorization` header for the proxy in [`Dialing::via`].
-    #[doc(hidden)]
     pub fn with_proxy_authorization(
         dialing: &Dialing,
         proxy_authorization: Option<HeaderValue>,

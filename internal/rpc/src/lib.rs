@@ -27,7 +27,6 @@ pub use deadline::DeadlineIo;
 pub use dial::connect_tcp;
 pub use keepalive::KeepaliveTimer;
 pub use varve_proto::rpc::{Code, Kind, Method, RpcError, Status};
-#[doc(hidden)]
 pub use {
     causes::with_causes,
     dial::{DialDeadline, connect_unix},
@@ -110,7 +109,6 @@ pub use self::{
     stream::{RequestStream, ResponseSink, SinkClosed, TrySendError},
 };
 #[cfg(feature = "server")]
-#[doc(hidden)]
 pub use self::{listen::listen_tcp, port::set_options as set_tcp_options};
 
 #[cfg(test)]

@@ -197,7 +197,6 @@ impl Port {
     }
 
     /// Like [`Self::accept_for_now`], but the connections outlive the future.
-    #[doc(hidden)]
     pub async fn accept_into<F>(
         &self,
         connections: &mut JoinSet<()>,

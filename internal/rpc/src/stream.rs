@@ -102,7 +102,6 @@ pub enum TrySendError {
 
 impl ResponseSink {
     /// A sink for a handler that the caller runs itself, and its responses.
-    #[doc(hidden)]
     pub fn new(account: Arc<Account>) -> (Self, mpsc::Receiver<EncodedMessage>) {
         Self::with_room_for(SINK_MESSAGES, account)
     }

@@ -15,7 +15,6 @@ pub(crate) fn skips_v2_check(text: &str) -> Result<bool, String> {
 }
 
 /// Parses the value of `--backend`.
-#[doc(hidden)]
 pub fn parse_engine(text: &str) -> Result<EngineKind, ConfigError> {
     match text {
         "btree" => Ok(EngineKind::Btree),

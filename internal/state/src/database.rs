@@ -12,7 +12,8 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions, Sidecar};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
 use varve_machine::EngineKind;
 use varve_machine::StartError;
-use varve_mvcc::{Store, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::Store;
 use varve_vfs::{DynFs, parent_dir};
 
 use crate::layout::{CUSTOM_ENGINE_PREFIX, DB, LSM, OUTVOTED_MARKER, checksums_of, unusable};
@@ -132,7 +133,6 @@ impl Database {
     }
 
     /// The path of the saved key index, if the engine is known to have one.
-    #[doc(hidden)]
     pub fn index_file(&self) -> Result<Option<PathBuf>, StartError> {
         Ok(match self.kind {
             EngineKind::Btree => Some(Sidecar::Index.of(&self.path())),
@@ -155,7 +155,6 @@ impl Database {
     }
 
     /// Opens it for reading, or returns `None` if it does not exist. Only a custom engine may write.
-    #[doc(hidden)]
     pub fn inspect(&self) -> Result<Option<Arc<dyn Engine>>, StartError> {
         let mut database = self.clone();
         // A mapped read would turn an I/O error into SIGBUS.
@@ -172,7 +171,6 @@ impl Database {
     }
 
     /// The file or store directory that is in use, unless it is missing or an empty file.
-    #[doc(hidden)]
     pub fn current_path(&self) -> Result<Option<PathBuf>, StartError> {
         if self.kind != EngineKind::Btree {
             return self.stores().newest_path();

@@ -19,5 +19,4 @@ pub use objection::Objection;
 pub use pairing::Pairing;
 pub use stored::StoredState;
 pub(crate) use stored::{applied_term, number, salvage, strictly};
-pub use varve_machine::fingerprint::Fingerprint;
 pub use wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};

@@ -18,7 +18,8 @@ use varve_archive::Position;
 use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::StartError;
-use varve_mvcc::{Revision, RowKey, schema};
+use varve_mvcc::store::RowKey;
+use varve_mvcc::{Revision, schema};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, to_json};
 use varve_v2store::{Store as V2Store, Time};
@@ -188,7 +189,6 @@ pub fn create<E: From<StartError>>(
 
 /// Like [`create`], for any engine. `fill` receives the staged `snap` directory and the path of a B+tree file in it. It
 /// returns the database that it wrote, unless that is this file.
-#[doc(hidden)]
 pub fn create_on_engine<E: From<StartError>>(
     fs: &DynFs,
     place: &MemberPlace,

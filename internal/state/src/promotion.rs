@@ -69,13 +69,11 @@ impl Receipt {
 
 impl Promoted {
     /// The file that records a promotion into `data_dir`.
-    #[doc(hidden)]
     pub fn receipt_path(data_dir: &Path) -> PathBuf {
         DataDir::new(data_dir, None).promotion_receipt()
     }
 
     /// The promotion that created `data_dir`, if any.
-    #[doc(hidden)]
     pub fn of(fs: &DynFs, data_dir: &Path) -> Result<Option<Self>, StartError> {
         Ok(Receipt::read(fs, data_dir)?.map(|receipt| receipt.promoted))
     }

@@ -13,12 +13,11 @@
 
 mod format;
 mod printable;
+pub mod shell;
 mod url;
 mod values;
 
-#[doc(hidden)]
 pub use format::{format_duration, human_bytes};
-#[doc(hidden)]
 pub use printable::{escape, is_printable};
 pub use url::{Scheme, Url, split_host_port};
 pub use values::{

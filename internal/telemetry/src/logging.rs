@@ -94,7 +94,6 @@ pub fn fatal_line(message: &str, error: &str) -> String {
 }
 
 /// Like [`fatal_line`], in any format.
-#[doc(hidden)]
 pub fn fatal_line_as(format: LogFormat, message: &str, error: &str) -> String {
     let mut line = format::Line::new(format, "fatal", SystemTime::now());
     line.message(message);

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tempfile::TempDir;
 use varve_backend::{Backend, BackendOptions, Engine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_mvcc::store::{Publish, Store, StoreOptions};
 use varve_vfs::RealFs;
 
 use crate::measure::figures::{micros, ratio};

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_mvcc::store::{Publish, Store, StoreOptions};
 
 use crate::bed::{directory, fill, on_disk, pod, put, scattered, settle};
 use crate::measure::figures::{micros, ratio};

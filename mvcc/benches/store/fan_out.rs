@@ -4,9 +4,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use varve_mvcc::{
-    Store, StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream, prefix_end,
-};
+use varve_mvcc::WatchOptions;
+use varve_mvcc::store::{Store, StoreOptions, WatchItem, WatchLimits, WatchStream, prefix_end};
 
 use crate::bed::{cpu_per_op, manual, on_nothing, pod, put};
 use crate::measure::figures::{median, micros, ratio};

@@ -34,7 +34,7 @@ pub(crate) fn open_and_tell(path: &Path) -> u64 {
 pub(crate) fn run(table: &mut Table) {
     let (store, _dir, path) = filled(KEYS, 16);
     let bytes =
-        |store: &varve_mvcc::Store| u64::try_from(store.index_memory_bytes()).expect("fits");
+        |store: &varve_mvcc::store::Store| u64::try_from(store.index_memory_bytes()).expect("fits");
     let in_order = ratio(bytes(&store), KEYS);
     store.close().expect("the disk works");
     drop(store);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use tempfile::TempDir;
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 
 use crate::bed::{cpu_per_op, filled, pod, put, scattered, settle};
 use crate::measure::figures::{median, ratio};

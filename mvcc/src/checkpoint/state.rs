@@ -19,7 +19,7 @@ pub(super) const BYTES_PER_KEY: u64 = 512;
 /// Who opens a store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// A server, or another user of [`Store`](crate::Store). The whole index stays in memory.
+    /// A server, or another user of [`Store`](crate::store::Store). The whole index stays in memory.
     Store,
     /// A [`Db`](crate::Db), with the memory budget of its index.
     Db { budget: usize, is_read_only: bool },

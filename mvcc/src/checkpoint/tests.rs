@@ -12,7 +12,7 @@ use super::inspect::{IndexStatus, inspect_index};
 use super::*;
 use crate::restore::restore;
 use crate::schema::KEY;
-use crate::{RangeOptions, Store, StoreOptions};
+use crate::store::{RangeOptions, Store, StoreOptions};
 
 const fn db(budget: usize) -> Role {
     Role::Db {

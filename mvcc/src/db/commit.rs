@@ -194,7 +194,11 @@ impl Shared {
             .saturating_sub(now_ms)
             .div_ceil(1000)
             .cast_signed();
-        txn.put_lease(id, ttl_seconds.clamp(1, crate::MAX_LEASE_TTL_SECONDS), 0);
+        txn.put_lease(
+            id,
+            ttl_seconds.clamp(1, crate::store::MAX_LEASE_TTL_SECONDS),
+            0,
+        );
         if self.deadlines.add(deadline_ms) {
             self.maintenance.notify();
         }

@@ -25,7 +25,7 @@ pub(super) fn len_of(key: KeyParts<'_>) -> usize {
 }
 
 impl Index {
-    /// See [`Store::index_size_bytes`](crate::Store::index_size_bytes). It has no meaning for an index with a budget.
+    /// See [`Store::index_size_bytes`](crate::store::Store::index_size_bytes). It has no meaning for an index with a budget.
     pub(crate) fn size_bytes(&self) -> u64 {
         self.size_bytes
     }

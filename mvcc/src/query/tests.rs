@@ -8,7 +8,7 @@ use bytes::Bytes;
 use varve_backend::{Backend, BackendOptions, Engine, MemoryEngine};
 
 use super::*;
-use crate::{KeyField, SortOrder, SortTarget, Store, StoreOptions};
+use crate::store::{KeyField, SortOrder, SortTarget, Store, StoreOptions};
 
 const KEYS: i64 = 3000;
 const LEASE: i64 = 7;

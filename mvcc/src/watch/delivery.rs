@@ -19,7 +19,7 @@ pub(crate) struct Committed {
     pub revision: i64,
     pub changes: Vec<Change>,
     /// The key and end of each range whose changes were not collected, in the notation of
-    /// [`RangeOptions`](crate::RangeOptions).
+    /// [`RangeOptions`](crate::store::RangeOptions).
     pub unlisted: Vec<(Bytes, Bytes)>,
 }
 

@@ -117,7 +117,7 @@ impl Hub {
         true
     }
 
-    /// See [`Store::watchers_of`](crate::Store::watchers_of).
+    /// See [`Store::watchers_of`](crate::store::Store::watchers_of).
     pub(crate) fn watchers_of(&self, key: &[u8], end: &[u8]) -> usize {
         self.synced.count(&Keys::of(key, end))
     }

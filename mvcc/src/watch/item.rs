@@ -12,7 +12,7 @@ use crate::range::prefix_range;
 /// ```
 /// # use std::sync::Arc;
 /// # use varve_backend::MemoryEngine;
-/// # use varve_mvcc::Store;
+/// # use varve_mvcc::store::Store;
 /// use varve_mvcc::WatchOptions;
 /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
 /// # let stream = store.watch_stream(Arc::new(|| {}));
@@ -119,7 +119,7 @@ pub enum WatchItem {
         compact_revision: i64,
     },
     /// The watcher was canceled because the history that it needs is corrupt. The store has failed;
-    /// see [`Store::failure`](crate::Store::failure).
+    /// see [`Store::failure`](crate::store::Store::failure).
     Failed {
         /// The watcher's id.
         id: i64,

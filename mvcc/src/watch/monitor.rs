@@ -9,7 +9,7 @@ use super::stream::StreamQueue;
 use super::watcher::StreamId;
 use crate::core::Core;
 
-/// Observes a [`WatchStream`](crate::WatchStream) from another thread. It does not keep the store open.
+/// Observes a [`WatchStream`](crate::store::WatchStream) from another thread. It does not keep the store open.
 #[derive(Clone, Debug)]
 pub struct WatchMonitor {
     pub(super) core: Weak<Core>,

@@ -29,7 +29,7 @@ impl<'a> WriteTxn<'a> {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// let mut txn = store.write();
     /// for key in ["/jobs/1", "/jobs/2", "/jobs/3"] {

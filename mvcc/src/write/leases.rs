@@ -19,7 +19,7 @@ impl WriteTxn<'_> {
     /// ```
     /// # use std::sync::Arc;
     /// # use varve_backend::MemoryEngine;
-    /// # use varve_mvcc::Store;
+    /// # use varve_mvcc::store::Store;
     /// # let store = Store::open_engine(Arc::new(MemoryEngine::new()))?;
     /// let mut txn = store.write();
     /// let lease = txn.lease_grant(7, 60)?;

@@ -26,7 +26,7 @@ impl WriteTxn<'_> {
     /// Ends the changes of one Raft entry. Later changes get the next revision, and all become visible together.
     ///
     /// Their events may be queued after [`end`](Self::end) returns. A manual store then delivers them in
-    /// [`step_watchers`](crate::Store::step_watchers).
+    /// [`step_watchers`](crate::store::Store::step_watchers).
     #[doc(hidden)]
     pub fn end_entry(&mut self, index: u64, term: u64) {
         let committed = self.end_revision();

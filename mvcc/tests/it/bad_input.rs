@@ -2,10 +2,8 @@
 
 use bytes::Bytes;
 use varve_backend::{Direction, KeyRange, MAX_VALUE_LEN};
-use varve_mvcc::{
-    Error, MAX_LEASE_TTL_SECONDS, RangeOptions, Result, Revision, Store, WatchError, WatchOptions,
-    WriteTxn, schema,
-};
+use varve_mvcc::store::{MAX_LEASE_TTL_SECONDS, RangeOptions, Store, WatchError, WriteTxn};
+use varve_mvcc::{Error, Result, Revision, WatchOptions, schema};
 
 use crate::support::{all, compact_fully, open, owned, pairs, put, put_with_lease, stream};
 

@@ -2,7 +2,8 @@
 use std::sync::Arc;
 
 use varve_backend::MemoryEngine;
-use varve_mvcc::{Durability, Error, Store, WatchError, WatchOptions, schema};
+use varve_mvcc::store::{Store, WatchError};
+use varve_mvcc::{Durability, Error, WatchOptions, schema};
 
 use crate::support::{all, open, pairs, put, stream};
 

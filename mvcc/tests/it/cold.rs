@@ -6,7 +6,7 @@ use std::sync::Arc;
 use varve_backend::{Engine, cached};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 use varve_testkit::DiskReads;
 use varve_vfs::{Fs as _, OpenOptions, RealFs, drop_cached_pages};
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use varve_backend::MemoryEngine;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 
 use crate::support::{
     compact, compact_fully, delete, finish_compaction, manual_options, open_on, owned, put,

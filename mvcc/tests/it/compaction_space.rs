@@ -2,7 +2,7 @@
 use std::sync::Arc;
 
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Store, StoreOptions};
+use varve_mvcc::store::{Store, StoreOptions};
 use varve_vfs::SimFs;
 
 use crate::support::{compact, compact_fully, open_on, put};

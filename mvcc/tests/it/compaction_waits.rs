@@ -5,7 +5,7 @@ use std::sync::mpsc::{self, Receiver, RecvTimeoutError, TryRecvError};
 
 use parking_lot::Mutex;
 use varve_backend::MemoryEngine;
-use varve_mvcc::{CompactionStep, Store, StoreOptions};
+use varve_mvcc::store::{CompactionStep, Store, StoreOptions};
 use varve_testkit::TIMEOUT;
 
 use crate::support::{compact, finish_compaction, manual_options, open, open_on, put};

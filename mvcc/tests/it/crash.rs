@@ -7,13 +7,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::{Backend, BackendOptions, Engine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Durability, Store, schema};
+use varve_mvcc::store::Store;
+use varve_mvcc::{Durability, Revision, schema};
 use varve_vfs::{CrashRule, Fault, SimFs};
 
 use crate::etcd_model::EtcdModel;
 use crate::model::{check_all, check_rows, name};
 use crate::support::{finish_compaction, manual_options};
-use varve_mvcc::Revision;
 
 const TXNS: u64 = 80;
 

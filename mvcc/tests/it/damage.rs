@@ -9,7 +9,8 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use varve_backend::{Backend, BackendOptions, Error as BackendError};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Error, RangeOptions, Result, Store, WatchItem, WatchLimits, WatchOptions};
+use varve_mvcc::store::{RangeOptions, Store, WatchItem, WatchLimits};
+use varve_mvcc::{Error, Result, WatchOptions};
 use varve_vfs::{DynFs, OpenOptions, SimFs};
 
 use crate::support::{compact, event, manual_options, owned, put, stream};
@@ -107,7 +108,7 @@ const WAYS: [Way; 10] = [
     }),
     ("a write to the page", |s| {
         let mut txn = s.write();
-        let row = varve_mvcc::RowKey::put(varve_mvcc::Revision::new(100, 0));
+        let row = varve_mvcc::store::RowKey::put(varve_mvcc::Revision::new(100, 0));
         txn.delete_raw(varve_mvcc::schema::KEY, row.encode());
         txn.end_durable().map(drop)
     }),
@@ -198,7 +199,7 @@ fn who_waits_for_a_compaction_that_cannot_end_learns_that() {
 fn a_row_that_is_missing_fails_the_store() {
     let bed = Bed::new();
     let mut guard = bed.store.backend().begin();
-    let row = varve_mvcc::RowKey::put(varve_mvcc::Revision::new(100, 0));
+    let row = varve_mvcc::store::RowKey::put(varve_mvcc::Revision::new(100, 0));
     guard.delete(varve_mvcc::schema::KEY, row.encode());
     guard.end();
     let options = RangeOptions::key("k100");

@@ -3,7 +3,8 @@ use std::panic::{self, AssertUnwindSafe};
 use std::sync::Arc;
 
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Error, Publish, Store, StoreOptions, WriteTxn, schema};
+use varve_mvcc::store::{Publish, Store, StoreOptions, WriteTxn};
+use varve_mvcc::{Error, schema};
 use varve_vfs::{CrashRule, SimFs};
 
 use crate::support::{all, manual_options, open_on, pairs, put};

@@ -83,7 +83,7 @@ fn errors_can_be_boxed_and_sent_to_other_threads() {
     let _fault = boxed(varve_backend::bbolt::Meta::decode(b"").unwrap_err());
     let errors = [
         boxed(varve_mvcc::Error::EmptyKey),
-        boxed(varve_mvcc::WatchError::EmptyRange),
+        boxed(varve_mvcc::store::WatchError::EmptyRange),
         boxed(varve_backend::Error::invalid("no name")),
     ];
     let said = thread::spawn(move || errors.map(|error| error.to_string()));

@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
-use varve_mvcc::{Revision, RowKey};
+use varve_mvcc::Revision;
+use varve_mvcc::store::RowKey;
 use varve_proto::mvccpb::KeyValue;
 
 #[derive(Clone, Default)]

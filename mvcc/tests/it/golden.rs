@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::Value;
 use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 use varve_vfs::RealFs;
 
 use crate::support::{all, decode, finish_compaction, get, manual_options, open_on, put};

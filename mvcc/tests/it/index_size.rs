@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use fastrand::Rng;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Store, StoreOptions};
+use varve_mvcc::store::{Store, StoreOptions};
 use varve_vfs::SimFs;
 
 use crate::support::{self, compact_fully, delete, manual_options, open_on, put};

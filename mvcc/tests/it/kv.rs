@@ -5,7 +5,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use varve_backend::MemoryEngine;
 use varve_mvcc::schema::{self, MEMBERS, META};
-use varve_mvcc::{Error, RangeOptions, Revision, SortOrder, SortTarget};
+use varve_mvcc::store::{RangeOptions, SortOrder, SortTarget};
+use varve_mvcc::{Error, Revision};
 
 use crate::support::{
     all, compact, compact_fully, delete, finish_compaction, get, manual_options, open, open_on,
@@ -469,7 +470,7 @@ fn damaged_rows_are_named_and_not_read_past() {
             Bytes::from_static(value),
         );
         guard.end();
-        let error = varve_mvcc::Store::open(backend, manual_options()).unwrap_err();
+        let error = varve_mvcc::store::Store::open(backend, manual_options()).unwrap_err();
         assert!(error.is_corruption());
         assert!(error.to_string().contains(says), "{error}");
     }
@@ -491,7 +492,7 @@ fn damaged_numbers_of_the_store_are_named() {
         let view = backend.view();
         let error = match key {
             schema::META_CONSISTENT_INDEX => schema::consistent_index(&view).unwrap_err(),
-            _ => varve_mvcc::Store::open(backend, manual_options()).unwrap_err(),
+            _ => varve_mvcc::store::Store::open(backend, manual_options()).unwrap_err(),
         };
         assert!(error.is_corruption());
         assert!(error.to_string().starts_with(key), "{error}");

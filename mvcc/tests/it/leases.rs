@@ -3,20 +3,21 @@
 use std::sync::Arc;
 
 use varve_backend::MemoryEngine;
-use varve_mvcc::{Error, ManualClock, StoreOptions};
+use varve_mvcc::store::StoreOptions;
+use varve_mvcc::{Error, ManualClock};
 
 use crate::support::{
     all, delete, manual_options, open, open_on, owned, pairs, put, put_with_lease,
 };
 
-fn keys(store: &varve_mvcc::Store, lease: i64) -> Vec<String> {
+fn keys(store: &varve_mvcc::store::Store, lease: i64) -> Vec<String> {
     let info = store.lessor().time_to_live(lease).unwrap();
     let keys = info.keys.iter();
     keys.map(|key| String::from_utf8(key.to_vec()).unwrap())
         .collect()
 }
 
-fn grant(store: &varve_mvcc::Store, id: i64, ttl: i64) -> i64 {
+fn grant(store: &varve_mvcc::store::Store, id: i64, ttl: i64) -> i64 {
     let mut txn = store.write();
     let ttl = txn.lease_grant(id, ttl).unwrap().ttl;
     txn.end();

@@ -8,7 +8,8 @@ use proptest::prelude::*;
 use varve_backend::{Direction, Engine, KeyRange, MemoryEngine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::schema::{self, KEY};
-use varve_mvcc::{Error, RangeOptions, ReadView, Revision, RowKey, Store};
+use varve_mvcc::store::{RangeOptions, ReadView, RowKey, Store};
+use varve_mvcc::{Error, Revision};
 use varve_vfs::{CrashRule, SimFs};
 
 use crate::etcd_model::EtcdModel;

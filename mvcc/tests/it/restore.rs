@@ -7,9 +7,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use varve_backend::{Direction, Engine, KeyRange, MemoryEngine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{
-    ManualClock, RangeOptions, Store, StoreOptions, WatchItem, WatchOptions, WatchStream, schema,
-};
+use varve_mvcc::store::{RangeOptions, Store, StoreOptions, WatchItem, WatchStream};
+use varve_mvcc::{ManualClock, WatchOptions, schema};
 use varve_vfs::RealFs;
 
 use crate::support::{

@@ -2,7 +2,8 @@
 use std::sync::Arc;
 
 use varve_backend::MemoryEngine;
-use varve_mvcc::{Store, StoreOptions, WatchItem, WatchOptions, WatchStream, schema};
+use varve_mvcc::store::{Store, StoreOptions, WatchItem, WatchStream};
+use varve_mvcc::{WatchOptions, schema};
 
 use crate::support::{compact_fully, event, manual_options, open, open_on, put, stream};
 

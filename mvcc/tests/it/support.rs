@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use prost::Message;
 use varve_backend::{Backend, BackendOptions, Engine, MemoryEngine};
-use varve_mvcc::{Publish, RangeOptions, ReadView, Store, StoreOptions, WatchStream};
+use varve_mvcc::store::{Publish, RangeOptions, ReadView, Store, StoreOptions, WatchStream};
 use varve_proto::mvccpb::{Event, KeyValue};
 
 pub(crate) fn manual_options() -> StoreOptions {

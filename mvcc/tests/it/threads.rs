@@ -6,7 +6,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use varve_backend::{Backend, BackendOptions, MemoryEngine};
-use varve_mvcc::{Publish, RangeOptions, Store, StoreOptions, WatchItem, WatchOptions};
+use varve_mvcc::WatchOptions;
+use varve_mvcc::store::{Publish, RangeOptions, Store, StoreOptions, WatchItem};
 
 use crate::support::{compact, decode, owned};
 

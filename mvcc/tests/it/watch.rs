@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use varve_backend::MemoryEngine;
-use varve_mvcc::{
-    ALL_WATCHERS, Store, StoreOptions, WatchError, WatchItem, WatchLimits, WatchOptions,
-    WatchStream,
+use varve_mvcc::WatchOptions;
+use varve_mvcc::store::{
+    ALL_WATCHERS, Store, StoreOptions, WatchError, WatchItem, WatchLimits, WatchStream,
 };
 use varve_proto::mvccpb::event::EventType;
 
@@ -25,7 +25,7 @@ pub(crate) fn watch(key: &str, start: i64) -> WatchOptions {
 
 fn prefix(key: &str, start: i64) -> WatchOptions {
     WatchOptions {
-        end: varve_mvcc::prefix_end(key.as_bytes()),
+        end: varve_mvcc::store::prefix_end(key.as_bytes()),
         ..watch(key, start)
     }
 }

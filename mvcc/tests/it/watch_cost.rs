@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use varve_mvcc::{Event, Store, WatchItem, WatchLimits, WatchOptions, WatchStream};
+use varve_mvcc::store::{Store, WatchItem, WatchLimits, WatchStream};
+use varve_mvcc::{Event, WatchOptions};
 
 use crate::support::{compact_fully, delete, event, owned, put, stream};
 use crate::watch_probe::{Probe, Reads, open_probed};

@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use varve_backend::MemoryEngine;
-use varve_mvcc::{
-    Store, StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream, prefix_end,
-};
+use varve_mvcc::WatchOptions;
+use varve_mvcc::store::{Store, StoreOptions, WatchItem, WatchLimits, WatchStream, prefix_end};
 
 use crate::support::{event, manual_options, open, open_on, owned, put, stream};
 use crate::watch_probe::open_probed;

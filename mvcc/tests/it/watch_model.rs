@@ -6,9 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use proptest::prelude::*;
 use varve_backend::MemoryEngine;
-use varve_mvcc::{
-    Revision, Store, StoreOptions, WatchItem, WatchLimits, WatchOptions, WatchStream,
-};
+use varve_mvcc::store::{Store, StoreOptions, WatchItem, WatchLimits, WatchStream};
+use varve_mvcc::{Revision, WatchOptions};
 use varve_proto::mvccpb::event::EventType;
 use varve_proto::mvccpb::{Event, KeyValue};
 
@@ -139,7 +138,7 @@ impl Client {
         };
         let created = self.stream.watch(options.clone());
         if !options.end.is_empty() && options.end <= options.key {
-            assert_eq!(created, Err(varve_mvcc::WatchError::EmptyRange));
+            assert_eq!(created, Err(varve_mvcc::store::WatchError::EmptyRange));
             return;
         }
         assert_eq!(created, Ok((id, revision)));
@@ -191,7 +190,7 @@ impl Client {
                 }
                 WatchItem::Failed { id } => panic!("{id}: the store is sound"),
                 WatchItem::Progress { id, revision } => {
-                    assert_eq!(id, varve_mvcc::ALL_WATCHERS);
+                    assert_eq!(id, varve_mvcc::store::ALL_WATCHERS);
                     let nth = self.progress_seen;
                     self.progress_seen += 1;
                     let meant = self.watched.values_mut();

@@ -1,5 +1,6 @@
 //! Which watch events carry `prev_kv`.
-use varve_mvcc::{WatchItem, WatchOptions};
+use varve_mvcc::WatchOptions;
+use varve_mvcc::store::WatchItem;
 
 use crate::support::{event, open, put, stream};
 

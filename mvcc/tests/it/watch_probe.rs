@@ -9,7 +9,8 @@ use varve_backend::{
     Batch, Bucket, Direction, Engine, Export, KeyRange, MemoryEngine, Reclaimed, Result, Scan,
     Sizes, Snapshot,
 };
-use varve_mvcc::{Store, StoreOptions, WatchLimits, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::{Store, StoreOptions, WatchLimits};
 
 use crate::support::{manual_options, open_on};
 

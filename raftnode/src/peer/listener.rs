@@ -34,7 +34,7 @@ type ResponseHook = Arc<dyn Fn(&Method, &str, StatusCode) + Send + Sync>;
 /// Serves etcd's peer protocol (`/raft` and the paths below it) on a TCP port.
 ///
 /// ```
-/// use varve_raftnode::{PeerError, PeerListener, Peers};
+/// use varve_raftnode::transport::{PeerError, PeerListener, Peers};
 ///
 /// async fn listen(peers: Peers) -> Result<(), PeerError> {
 ///     let listener = PeerListener::bind("http://127.0.0.1:2380", None)?;

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use varve_raftnode::membership::{Cluster, Member, V2Store};
-use varve_raftnode::{PeerClient, PeerTimings, PeerTls, ServerTls, TlsError, TlsFiles};
+use varve_raftnode::transport::{PeerClient, PeerTimings};
+use varve_raftnode::{PeerTls, ServerTls, TlsError, TlsFiles};
 
 #[test]
 fn v2_store_round_trips_membership() {

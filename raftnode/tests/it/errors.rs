@@ -3,8 +3,9 @@ use std::error::Error;
 use std::thread;
 
 use varve_raft::{ConfChangeError, StorageError};
+use varve_raftnode::RequestError;
 use varve_raftnode::membership::MembershipError;
-use varve_raftnode::{DecodeError, PeerError, ReceiveError, RequestError};
+use varve_raftnode::transport::{DecodeError, PeerError, ReceiveError};
 use varve_tls::TlsError;
 
 type Boxed = Box<dyn Error + Send + Sync>;

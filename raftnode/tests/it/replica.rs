@@ -5,9 +5,8 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use varve_raftnode::{
-    Fatal, NodeConfig, PeerListener, Replica, ReplicaConfig, ReplicaError, ReplicatedState,
-};
+use varve_raftnode::transport::PeerListener;
+use varve_raftnode::{Fatal, NodeConfig, Replica, ReplicaConfig, ReplicaError, ReplicatedState};
 use varve_testkit::wait_for;
 use varve_tls::TlsFiles;
 

@@ -2,11 +2,11 @@
 use std::cell::LazyCell;
 use std::ops::Deref;
 
-use varve_mvcc::{ReadView, Store};
+use varve_machine::apply::{FlatTxn, Op};
+use varve_mvcc::store::{ReadView, Store};
 use varve_proto::etcdserverpb::compare::CompareTarget;
 use varve_proto::etcdserverpb::range_request::SortTarget;
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, RangeRequest};
-use varve_state::apply::{FlatTxn, Op};
 
 /// The capacity of the express lane for writes: 32 puts of 20 KB, or 1,200 small ones.
 pub(super) const EXPRESS_WRITES: u64 = 8_000_000;

@@ -5,10 +5,10 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use varve_mvcc::{RangeOptions, Store};
+use varve_machine::apply::{FlatTxn, Op};
+use varve_mvcc::store::{RangeOptions, Store};
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{Code, Status};
-use varve_state::apply::{FlatTxn, Op};
 
 use crate::observe::metrics::LimitUsage;
 

@@ -1,10 +1,10 @@
 //! Admission for gRPC calls: who is charged, and which calls wait at which gate.
 use std::sync::atomic::Ordering;
 
+use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{Method, RequestCtx, ResponsePermit, Status};
-use varve_state::apply::{FlatTxn, Op};
-use varve_state::auth::Identity;
 
 use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::gate::Permit;

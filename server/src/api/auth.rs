@@ -7,15 +7,15 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use varve_machine::apply::Applied;
+use varve_machine::auth::{AuthOutcome, password};
+use varve_machine::propose::Proposable;
 use varve_proto::etcdserverpb::{
     AuthEnableResponse, AuthRoleGetResponse, AuthRoleListResponse, AuthStatusResponse,
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGetResponse, AuthUserListResponse,
     AuthenticateResponse,
 };
 use varve_rpc::{EncodedMessage, Method, RequestCtx, Status};
-use varve_state::apply::Applied;
-use varve_state::auth::{AuthOutcome, password};
-use varve_state::propose::Proposable;
 
 use super::header;
 use super::kv::unexpected;

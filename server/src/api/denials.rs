@@ -2,9 +2,9 @@
 //!
 //! Kubernetes' API server first updates `compact_rev_key`, and then compacts. Its role decides which of them is denied.
 use bytes::Bytes;
+use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{Code, RequestCtx, RpcError, Status};
-use varve_state::auth::Identity;
 
 use crate::member::core::Core;
 use crate::member::quota::COMPACTOR_KEY;

@@ -5,10 +5,10 @@
 //! message inside another begins with its length.
 
 use bytes::Bytes;
-use varve_mvcc::RangeResult;
+use varve_machine::apply::{OpApplied, TxnApplied};
+use varve_mvcc::store::RangeResult;
 use varve_proto::wire;
 use varve_rpc::{EncodedMessage, MessageBuilder};
-use varve_state::apply::{OpApplied, TxnApplied};
 
 use super::header::{INNER, header_len, put_header};
 use super::pairs::Extent;

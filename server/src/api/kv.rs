@@ -4,18 +4,17 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use varve_mvcc::RangeResult;
+use varve_machine::apply::{
+    Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, prefetch, quota, range_options,
+};
+use varve_machine::auth::Identity;
+use varve_machine::propose::{ValidTxn, validate};
+use varve_mvcc::store::RangeResult;
 use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest,
 };
 use varve_proto::wire;
 use varve_rpc::{EncodedMessage, Reply, RequestCtx, RpcError, Status, decode, undecodable};
-use varve_state::apply::{
-    Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, range_options,
-};
-use varve_state::apply::{prefetch, quota};
-use varve_state::auth::Identity;
-use varve_state::propose::{ValidTxn, validate};
 
 use super::blocking::{Read, blocking};
 use super::{admit, denials, encode, header, listing};

@@ -4,6 +4,8 @@
 
 use std::sync::Arc;
 
+use varve_machine::apply::{Applied, quota};
+use varve_machine::auth::{Access, Identity};
 use varve_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseGrantResponse, LeaseKeepAliveRequest, LeaseKeepAliveResponse,
     LeaseLeasesResponse, LeaseRevokeRequest, LeaseRevokeResponse, LeaseStatus,
@@ -11,9 +13,6 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::prost::Message as _;
 use varve_rpc::{Code, EncodedMessage, RequestCtx, RequestStream, Status, decode};
-use varve_state::apply::Applied;
-use varve_state::apply::quota;
-use varve_state::auth::{Access, Identity};
 
 use super::kv::unexpected;
 use super::outbound::Outbound;

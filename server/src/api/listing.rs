@@ -7,10 +7,10 @@
 //! and leaves processor time to others.
 use std::sync::{Arc, Weak};
 
-use varve_mvcc::{RangeOptions, ReadView};
+use varve_machine::apply::{Op, range_options};
+use varve_mvcc::store::{RangeOptions, ReadView};
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};
-use varve_state::apply::{Op, range_options};
 
 use super::blocking::{Read, blocking};
 use super::encode::RangeAnswer;

@@ -8,7 +8,7 @@
 //! If a part cannot be made any more, an error takes the place of the rest, and the client has no message.
 use std::sync::{Arc, Weak};
 
-use varve_mvcc::{RangeOptions, ReadView};
+use varve_mvcc::store::{RangeOptions, ReadView};
 use varve_proto::wire;
 use varve_rpc::{
     Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, Status, too_long,

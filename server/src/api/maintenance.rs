@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use varve_machine::apply::Applied;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeInfo, HashKvRequest,
     HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
 };
 use varve_rpc::{EncodedMessage, RpcError, Status};
-use varve_state::apply::Applied;
 
 use super::blocking::blocking;
 use super::header;

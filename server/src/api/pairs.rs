@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use varve_mvcc::{Pair, RangeOptions, ReadView, Revision};
+use varve_mvcc::store::{RangeOptions, ReadView};
+use varve_mvcc::{Pair, Revision};
 use varve_rpc::Status;
 
 /// Pairs that are loaded at once: at first, and at most.

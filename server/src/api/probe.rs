@@ -1,7 +1,7 @@
 //! What the operational endpoints learn about the member.
 use std::sync::Arc;
 
-use varve_mvcc::RangeOptions;
+use varve_mvcc::store::RangeOptions;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_raftnode::ClusterProgress;
 use varve_rpc::{Budget, Status};

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use tokio::time::Instant;
+use varve_machine::apply::range_options;
+use varve_machine::propose::validate;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{RequestCtx, Status};
-use varve_state::apply::range_options;
-use varve_state::propose::validate;
 
 use super::blocking::{Read, blocking};
 use super::outbound::Outbound;

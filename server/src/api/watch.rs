@@ -26,7 +26,8 @@ use futures_util::future::{Fuse, FusedFuture as _};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use varve_diagnosis::reports::Usage;
-use varve_mvcc::{Event, WatchError, WatchItem, WatchMonitor, WatchOptions, WatchStream};
+use varve_mvcc::store::{WatchError, WatchItem, WatchMonitor, WatchStream};
+use varve_mvcc::{Event, WatchOptions};
 use varve_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };

@@ -11,8 +11,9 @@ use std::process::{Command, ExitCode};
 use std::time::Instant;
 
 use tracing::field::Empty;
-use varve_server::{
-    Config, ConfigError, Environment, FATAL, LogFormat, LogLevel, Parsed, Run, Warning,
+use varve_server::Config;
+use varve_server::advanced::{
+    ConfigError, Environment, FATAL, LogFormat, LogLevel, Parsed, Run, Warning,
 };
 use varve_settings::hints::{self, guesses, unused};
 
@@ -27,7 +28,7 @@ mod allocator {
     use std::alloc::{GlobalAlloc, Layout};
 
     use mimalloc::MiMalloc;
-    use varve_server::heap;
+    use varve_server::advanced::heap;
 
     /// `MiMalloc`, watched.
     #[derive(Debug)]
@@ -187,7 +188,7 @@ fn say(text: &str) {
 fn start(run: Run) -> ExitCode {
     let Run { config, warnings } = run;
     let is_plain = config.log_format == LogFormat::Plain;
-    let guard = match varve_server::init_logging(&config) {
+    let guard = match varve_server::advanced::init_logging(&config) {
         Ok(guard) => guard,
         Err(e) => {
             say(&fatal(is_plain, "failed to set up logging", &e.to_string()));
@@ -223,7 +224,7 @@ fn start(run: Run) -> ExitCode {
     let outcome = varve_server::run(config.clone());
     let code = match &outcome {
         Ok(()) => ExitCode::SUCCESS,
-        Err(e) if varve_server::repair_is_scheduled() => {
+        Err(e) if varve_server::advanced::repair_is_scheduled() => {
             tracing::error!(error = %e, "restarting to repair the data directory");
             drop(guard);
             return restart(is_plain);
@@ -232,7 +233,7 @@ fn start(run: Run) -> ExitCode {
             let advice = config.advise(e);
             let [advice_code, remedy, remedy_command] = config.remedy(e.next_step());
             tracing::error!(target: FATAL, error = %e, advice, advice_code, remedy, remedy_command, "server exited with an error");
-            if varve_server::restart_may_help(&config, e, began.elapsed()) {
+            if varve_server::advanced::restart_may_help(&config, e, began.elapsed()) {
                 ExitCode::FAILURE
             } else {
                 final_failure()

@@ -8,12 +8,12 @@ use std::time::Duration;
 use clap::Parser;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use varve_backend::{Engine, estimated_image_bytes};
-use varve_state::StartError;
+use varve_machine::StartError;
 use varve_state::database::Database;
 use varve_state::database::EngineOptions;
 use varve_state::database::conversion::ConversionStep;
-use varve_state::directory::layout::{DB, DataDir};
 use varve_state::directory::locate::locate;
+use varve_state::layout::{DB, DataDir};
 use varve_vfs::owner;
 
 use crate::config::EngineKind;

@@ -7,14 +7,15 @@ use std::process::ExitCode;
 use std::time::SystemTime;
 
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
+use varve_machine::StartError;
 use varve_raftnode::membership::Cluster;
-use varve_state::directory::advice::absolute;
-use varve_state::directory::evidence::Journal;
-use varve_state::directory::layout::{DataDir, unusable};
-use varve_state::directory::replay::Scratch;
-use varve_state::directory::shell;
+use varve_state::Identity;
+use varve_state::directory::absolute;
 use varve_state::disaster::{Chosen, NewCluster, Record, Request, Revision, Survey, Swap};
-use varve_state::{Identity, StartError};
+use varve_state::evidence::Journal;
+use varve_state::layout::{DataDir, unusable};
+use varve_state::replay::Scratch;
+use varve_syntax::shell;
 use varve_vfs::{DynFs, durable, owner};
 
 pub(super) use self::args::Args;

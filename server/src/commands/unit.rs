@@ -6,8 +6,8 @@ use std::error::Error;
 use std::path::{Component, Path, PathBuf};
 use std::process::Command;
 
-use varve_state::directory::advice::absolute;
-use varve_state::directory::shell;
+use varve_state::directory::absolute;
+use varve_syntax::shell;
 
 type Failure = Box<dyn Error>;
 

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_machine::{AuthConfig, JwtConfig, TokenKind};
 use varve_settings::flags::Flags;
 use varve_settings::{ConfigError, Warning};
-use varve_state::{AuthConfig, JwtConfig, TokenKind};
 use varve_syntax::parse_duration;
 
 /// Costs that bcrypt knows.

@@ -4,12 +4,12 @@ use std::net::IpAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use varve_machine::CompatVersion;
 use varve_settings::flags::Flags;
 use varve_settings::identity::{self, Identity};
 use varve_settings::{ConfigError, ProxyMode, Warning, certs_dir, protections};
-use varve_state::CompatVersion;
 use varve_state::InitialCluster;
-use varve_state::directory::layout::DataDir;
+use varve_state::layout::DataDir;
 use varve_syntax::Url;
 use varve_telemetry::logging::{LogLevel, LogOutput, LogRotation};
 use varve_vfs::RealFs;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use varve_settings::ProxyMode;
 use varve_settings::flags::Flags;
-use varve_state::directory::layout::{self, DataDir};
+use varve_state::layout::{self, DataDir};
 use varve_vfs::RealFs;
 
 /// Settings of the v2 proxy.

@@ -2,7 +2,7 @@
 use std::path::Path;
 
 use varve_settings::{Environment, sources};
-use varve_state::directory::shell;
+use varve_syntax::shell;
 
 /// How the member was started. It can contain credentials.
 #[derive(Clone, Default)]

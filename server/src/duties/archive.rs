@@ -7,15 +7,15 @@ use std::sync::{Arc, OnceLock};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use varve_archive::{Checkpoint, Clock, PendingDatabase, Recorder, Source};
-use varve_mvcc::Store;
+use varve_machine::apply::Image;
+use varve_machine::apply::v2_store::V2View;
+use varve_machine::propose::Proposal;
+use varve_mvcc::store::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{
     CommitLimit, Fatal, Node, PendingExport, PendingSnapshot, Published, Reconfigure, StateExport,
     StateMachine,
 };
-use varve_state::apply::Image;
-use varve_state::apply::v2_store::V2View;
-use varve_state::propose::Proposal;
 
 use crate::member::core::Core;
 use crate::member::fence::{Fence, Verdict};

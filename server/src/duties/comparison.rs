@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures_util::TryFutureExt as _;
 use futures_util::future::{join_all, try_join};
-use varve_mvcc::HashKv;
+use varve_machine::fingerprint::Fingerprint;
+use varve_mvcc::store::HashKv;
 use varve_raftnode::membership::Member;
-use varve_state::directory::evidence::Fingerprint;
 
 use super::corruption::peer_hash;
 use crate::member::core::Core;
@@ -262,7 +262,7 @@ pub(super) async fn etcd_url<'a>(
         hash_keys: false,
         is_paced: false,
     };
-    let mut failure = varve_raftnode::PeerError::NoUrls.into();
+    let mut failure = varve_raftnode::transport::PeerError::NoUrls.into();
     for url in &member.peer_urls {
         let request = routes::request(routes::STATE, core.header().cluster_id, &body);
         match core

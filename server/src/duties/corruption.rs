@@ -10,13 +10,13 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, Method, StatusCode, header};
 use serde::{Deserialize, Serialize};
-use varve_mvcc::HashKv;
+use varve_diagnosis::advice;
+use varve_machine::StartError;
+use varve_mvcc::store::HashKv;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use varve_raftnode::membership::Member;
 use varve_rpc::Status;
-use varve_state::StartError;
-use varve_state::directory::advice;
 
 use crate::member::core::Core;
 use crate::member::reports::spawn_cancellable;
@@ -366,7 +366,7 @@ pub(super) async fn peer_hash(
     scan: Duration,
 ) -> Result<HashAnswer, PeerError> {
     let timeout = core.config().request_timeout();
-    let mut failure = varve_raftnode::PeerError::NoUrls.into();
+    let mut failure = varve_raftnode::transport::PeerError::NoUrls.into();
     for url in &member.peer_urls {
         let answer = async {
             // A frozen peer must not get the time for a scan.

@@ -1,7 +1,7 @@
 //! Passes the [fence](crate::member::fence) on to the Raft node, the gRPC health service, the metrics and the log.
 use std::sync::Arc;
 
-use varve_state::directory::advice;
+use varve_diagnosis::advice;
 
 use crate::member::core::Core;
 

@@ -18,12 +18,12 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use parking_lot::Mutex;
+use varve_diagnosis::advice;
+use varve_machine::StartError;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
-use varve_state::StartError;
-use varve_state::directory::advice;
-use varve_state::directory::evidence::{FIRST_TERM, LogScan, Overlap};
-use varve_state::directory::layout::DataDir;
+use varve_state::evidence::{FIRST_TERM, LogScan, Overlap};
+use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};
 use varve_vfs::DynFs;
 

@@ -3,10 +3,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use varve_diagnosis::advice;
 use varve_proto::etcdserverpb::{MemberListRequest, MemberListResponse};
 use varve_proto::prost::Message as _;
 use varve_rpc::Method;
-use varve_state::directory::advice;
 
 use crate::config::Config;
 use crate::member::core::Core;

@@ -13,7 +13,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::Fuse;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
-use varve_mvcc::Lessor;
+use varve_mvcc::store::Lessor;
 use varve_proto::etcdserverpb::LeaseRevokeRequest;
 use varve_raftnode::Node;
 use varve_rpc::Code;

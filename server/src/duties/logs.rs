@@ -2,9 +2,9 @@
 use std::path::Path;
 use std::time::Duration;
 
+use varve_machine::StartError;
 use varve_raftnode::membership::Member;
-use varve_state::StartError;
-use varve_state::directory::evidence::{Depth, LogScan, Overlap};
+use varve_state::evidence::{Depth, LogScan, Overlap};
 use varve_vfs::DynFs;
 
 use crate::member::core::Core;

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures_util::future::join_all;
+use varve_diagnosis::advice;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_state::directory::advice;
 
 use crate::config::Config;
 use crate::member::core::Core;

@@ -4,16 +4,16 @@
 //! Source: etcd `server/etcdserver/server.go` (publishV3, updateClusterVersion).
 use std::time::Duration;
 
+use varve_machine::StartError;
+use varve_machine::apply::compat::publishes_through_v2;
+use varve_machine::auth::Identity;
+use varve_machine::propose::{Context, Proposal};
 use varve_proto::membershippb::{
     Attributes as ProtoAttributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest,
 };
 use varve_raftnode::membership::Attributes;
 use varve_rpc::{RpcError, Status};
-use varve_state::StartError;
-use varve_state::apply::compat::publishes_through_v2;
-use varve_state::auth::Identity;
-use varve_state::directory::evidence::FIRST_TERM;
-use varve_state::propose::{Context, Proposal};
+use varve_state::evidence::FIRST_TERM;
 
 use crate::config::{CompatVersion, Config};
 use crate::member::core::Core;

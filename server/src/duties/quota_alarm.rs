@@ -5,7 +5,7 @@
 //! refused at one member and served at another afterwards (etcd does the same in its apply loop).
 use std::sync::Arc;
 
-use varve_state::apply::waiters::Held;
+use varve_machine::apply::waiters::Held;
 
 use crate::member::core::Core;
 

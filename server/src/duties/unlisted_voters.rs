@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use varve_machine::StartError;
+use varve_machine::apply::conf_change::has_listed;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_state::StartError;
-use varve_state::apply::conf_change::has_listed;
-use varve_state::directory::evidence::{FIRST_TERM, Overlap};
-use varve_state::directory::refusal::{Evidence, decide};
+use varve_state::evidence::{FIRST_TERM, Overlap};
+use varve_state::refusal::{Evidence, decide};
 use varve_vfs::DynFs;
 
 use super::logs;

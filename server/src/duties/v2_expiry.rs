@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use varve_state::propose::Proposal;
+use varve_machine::propose::Proposal;
 use varve_v2store::{Request, Store, Time};
 
 use crate::member::core::Core;

@@ -7,14 +7,14 @@
 //! Source: etcd `server/etcdserver/version/monitor.go`.
 //!
 //! # Not here
-//! The storage version, which each member changes for itself: `varve_state::apply::stored_versions`.
+//! The storage version, which each member changes for itself: `varve_machine::apply::stored_versions`.
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use varve_machine::apply::compat::{Minor, minor};
 use varve_proto::membershippb::DowngradeInfoSetRequest;
 use varve_rpc::Status;
-use varve_state::apply::compat::{Minor, minor};
 
 use self::decision::{Decision, Servers, decide, has_arrived};
 use crate::config::CompatVersion;

@@ -1,5 +1,5 @@
 //! An embedded member whose ports are known before it starts.
-use varve_state::StartError;
+use varve_machine::StartError;
 
 use super::server::Server;
 use super::settings::Settings;

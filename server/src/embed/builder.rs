@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use varve_backend::Engine;
-use varve_state::StartError;
+use varve_machine::StartError;
 use varve_state::database::{CustomEngine, Database};
-use varve_state::directory::layout::DataDir;
+use varve_state::layout::DataDir;
 
 use super::bound::BoundServer;
 use super::server::Server;

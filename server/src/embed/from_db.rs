@@ -6,10 +6,11 @@ use std::sync::Arc;
 
 use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_machine::StartError;
 use varve_mvcc::Db;
 use varve_state::database::Database;
-use varve_state::directory::evidence::Files;
-use varve_state::{Changes, Identity, MemberPlace, StartError, create_on_engine};
+use varve_state::evidence::Files;
+use varve_state::{Changes, Identity, MemberPlace, create_on_engine};
 
 use super::builder::ServerBuilder;
 use super::server::Server;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use varve_client::{Client, InProcess};
-use varve_state::StartError;
+use varve_machine::StartError;
 
 use super::settings::Settings;
 use super::supervisor::{MemberThread, Phase};

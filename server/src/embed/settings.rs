@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use tempfile::TempDir;
-use varve_state::StartError;
+use varve_machine::StartError;
 use varve_state::database::CustomEngine;
 
 use super::unmapped::unmapped;

@@ -3,7 +3,7 @@ use std::thread::JoinHandle;
 
 use crossbeam_channel::{Receiver, Sender, unbounded};
 use tokio::sync::{oneshot, watch};
-use varve_state::StartError;
+use varve_machine::StartError;
 
 use super::settings::{Settings, join};
 use crate::config::{Config, Url};

@@ -1,5 +1,5 @@
 //! `--auto-tls` and `--peer-auto-tls`: certificates that the member makes for its listeners, kept in the data directory.
-use varve_state::directory::layout::FIXTURES;
+use varve_state::layout::FIXTURES;
 use varve_tls::{TlsError, TlsFiles, self_signed};
 use varve_vfs::owner;
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use http::{HeaderValue, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full};
 use tokio::sync::Semaphore;
-use varve_raftnode::{DirectSocket, Peers};
+use varve_raftnode::transport::{DirectSocket, Peers};
 
 pub(crate) use listener::{PeerListener, answer_early};
 #[cfg(feature = "stepped")]

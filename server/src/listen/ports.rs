@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use socket2::{Domain, SockAddr, Socket, Type};
 use tokio::net::UnixListener;
 use tokio::runtime::Handle;
+use varve_machine::StartError;
 use varve_rpc::Port;
-use varve_state::StartError;
 use varve_telemetry::fd_limit;
 use varve_tls::{ServerTls, TlsError, TlsFiles};
 

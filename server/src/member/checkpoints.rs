@@ -4,10 +4,10 @@
 use std::collections::BTreeSet;
 
 use tokio::sync::watch;
-use varve_mvcc::Lessor;
+use varve_machine::apply::Applied;
+use varve_mvcc::store::Lessor;
 use varve_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest};
 use varve_rpc::Status;
-use varve_state::apply::Applied;
 
 use crate::seeded::RecoveryBug;
 

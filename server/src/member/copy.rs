@@ -4,7 +4,7 @@ use std::io;
 use std::path::Path;
 
 use varve_state::database::check_received;
-use varve_state::directory::layout::COPIED_MARKER;
+use varve_state::layout::COPIED_MARKER;
 use varve_vfs::{DynFs, durable, parent_dir};
 
 /// Call this before the copy becomes the database.

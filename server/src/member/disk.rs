@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::Semaphore;
 use varve_backend::cached;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_rpc::Status;
 use varve_vfs::IoBudget;
 

@@ -6,13 +6,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use varve_diagnosis::advice;
+use varve_machine::StartError;
+use varve_machine::apply::ApplyObserver;
+use varve_machine::apply::waiters::Waiters;
 use varve_proto::rpc::RpcError;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
-use varve_state::StartError;
-use varve_state::apply::ApplyObserver;
-use varve_state::apply::waiters::Waiters;
-use varve_state::directory::advice;
 
 use crate::config::Automation;
 use crate::member::digest::Pins;

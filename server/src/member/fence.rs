@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use varve_raftnode::membership::{Cluster, to_json};
-use varve_state::directory::layout::OUTVOTED_MARKER;
+use varve_state::layout::OUTVOTED_MARKER;
 use varve_vfs::{DynFs, durable};
 
 use crate::seeded::RecoveryBug;

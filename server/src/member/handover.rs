@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use varve_mvcc::{LeaseHandover, Lessor};
+use varve_mvcc::store::{LeaseHandover, Lessor};
 
 #[derive(Debug, Default)]
 pub(crate) struct Handover {

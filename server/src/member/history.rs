@@ -1,9 +1,9 @@
 //! What a running member reports about its log, so that a peer can compare the two by content.
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, member_id};
-use varve_state::directory::evidence::{Depth, LogScan};
-use varve_state::directory::layout::DataDir;
 use varve_state::disaster::Provenance;
+use varve_state::evidence::{Depth, LogScan};
+use varve_state::layout::DataDir;
 use varve_vfs::DynFs;
 
 use crate::peers::routes::History;

@@ -9,13 +9,13 @@ use parking_lot::Mutex;
 use prometheus::IntCounter;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
+use varve_machine::apply::Applied;
+use varve_machine::apply::access::Access;
+use varve_machine::auth::{
+    AuthOutcome, Identity, TokenOwner, TokenProvider, password, simple_token,
+};
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
 use varve_rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status};
-use varve_state::apply::Applied;
-use varve_state::apply::access::Access;
-use varve_state::auth::TokenOwner;
-use varve_state::auth::simple_token;
-use varve_state::auth::{AuthOutcome, Identity, TokenProvider, password};
 
 use crate::member::core::Core;
 use crate::observe::load::Client;

@@ -1,8 +1,8 @@
 //! The file `member/join`, in which `--join` records its progress (`docs/formats/repair.md`).
 use serde::{Deserialize, Serialize};
-use varve_state::StartError;
-use varve_state::directory::layout::DataDir;
-use varve_state::directory::side_file::SideFile;
+use varve_machine::StartError;
+use varve_state::layout::DataDir;
+use varve_state::side_file::SideFile;
 use varve_vfs::DynFs;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! The peer URLs that may enter the Raft log. etcd panics when it applies a URL that it cannot parse.
 use std::net::Ipv6Addr;
 
-use varve_raftnode::PeerUrl;
 use varve_raftnode::membership::Member;
+use varve_raftnode::transport::PeerUrl;
 use varve_rpc::{RpcError, Status};
 
 use super::core::Core;

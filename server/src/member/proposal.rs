@@ -2,12 +2,12 @@
 
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use varve_machine::apply::Applied;
+use varve_machine::apply::request::RequestKind;
+use varve_machine::apply::waiters::ApplyTrace;
+use varve_machine::auth::Identity;
+use varve_machine::propose::{Proposable, Proposal, Rejection};
 use varve_rpc::{Code, RpcError, Status};
-use varve_state::apply::Applied;
-use varve_state::apply::request::RequestKind;
-use varve_state::apply::waiters::ApplyTrace;
-use varve_state::auth::Identity;
-use varve_state::propose::{Proposable, Proposal, Rejection};
 
 use super::backlog::{Backlog, FREE_ENTRIES};
 use super::core::Core;

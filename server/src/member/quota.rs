@@ -12,11 +12,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use varve_backend::Sizes;
+use varve_machine::apply::quota::{counted_bytes, database_sizes, txn_cost};
+use varve_machine::apply::{FlatTxn, Op};
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};
-use varve_state::apply::quota::{counted_bytes, database_sizes, txn_cost};
-use varve_state::apply::{FlatTxn, Op};
 
 use super::core::Core;
 pub(crate) use super::quota_state::reserve_bytes;

@@ -5,8 +5,8 @@ use std::sync::{Arc, OnceLock, Weak};
 
 use parking_lot::Mutex;
 use varve_backend::Backend;
-use varve_mvcc::{HashKv, Store};
-use varve_state::apply::quota::counted_bytes;
+use varve_machine::apply::quota::counted_bytes;
+use varve_mvcc::store::{HashKv, Store};
 
 use super::quota_state::reserve_bytes;
 use crate::config::EngineKind;

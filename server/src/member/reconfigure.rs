@@ -10,11 +10,11 @@ use std::time::{Duration, UNIX_EPOCH};
 use http::{HeaderMap, Method, StatusCode};
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
+use varve_machine::apply::request::request_error;
 use varve_proto::raftpb::{ConfChange, ConfChangeType};
 use varve_raftnode::membership::{Cluster, Member, QuorumCheck, QuorumRisk, member_id, to_json};
 use varve_raftnode::{ClusterProgress, RequestError};
 use varve_rpc::{Code, RpcError, Status};
-use varve_state::apply::request::request_error;
 
 use super::remote;
 use crate::member::core::Core;

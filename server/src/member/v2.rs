@@ -1,9 +1,9 @@
 //! Requests of the v2 API: answered here, or proposed and waited for.
 use std::sync::Arc;
 
+use varve_machine::apply::Applied;
+use varve_machine::propose::Proposal;
 use varve_rpc::Status;
-use varve_state::apply::Applied;
-use varve_state::propose::Proposal;
 use varve_v2store::{Code, Error, Event, Request};
 
 use super::core::Core;

@@ -22,10 +22,10 @@ use bytes::Bytes;
 use futures_util::future::join_all;
 use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use tokio::runtime::Handle;
+use varve_machine::apply::conf_change::{Verdicts, learner_count};
 use varve_raftnode::membership::Cluster;
-use varve_state::apply::conf_change::{Verdicts, learner_count};
-use varve_state::directory::layout::DataDir;
-use varve_state::directory::side_file::{Contents, SideFile};
+use varve_state::layout::DataDir;
+use varve_state::side_file::{Contents, SideFile};
 use varve_vfs::DynFs;
 
 use super::remote;
@@ -291,7 +291,7 @@ impl Query {
 
 #[cfg(test)]
 mod tests {
-    use varve_raftnode::PeerTimings;
+    use varve_raftnode::transport::PeerTimings;
     use varve_vfs::{CrashRule, SimFs};
 
     use super::*;
@@ -327,7 +327,7 @@ mod tests {
     fn verdicts(runtime: &tokio::runtime::Runtime, disk: &SimFs) -> PeerVerdicts {
         let (fs, dir) = (disk.shared(), DataDir::new("/data".as_ref(), None));
         varve_vfs::durable::create_dir_all(&*fs, &dir.member(), 0o700).unwrap();
-        let client = varve_raftnode::PeerClient::new(None, PeerTimings::new(TIMEOUT));
+        let client = varve_raftnode::transport::PeerClient::new(None, PeerTimings::new(TIMEOUT));
         PeerVerdicts {
             fs,
             dir,

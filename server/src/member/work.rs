@@ -12,8 +12,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 use varve_diagnosis::reports::{SlowEntry, Usage};
+use varve_machine::apply::Applied;
 use varve_rpc::Status;
-use varve_state::apply::Applied;
 
 use super::core::Core;
 use super::proposal::Pending;

@@ -2,10 +2,10 @@
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
+use varve_machine::apply::{FlatTxn, Op};
 use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_rpc::{Method, decode};
-use varve_state::apply::{FlatTxn, Op};
 
 const MAX_KEY_BYTES: usize = 512;
 /// No further operation is added to a longer description.

@@ -28,7 +28,7 @@ use std::time::Duration;
 
 use prometheus::{Encoder as _, IntCounter, Registry, TextEncoder};
 use varve_backend::CommitStats;
-use varve_mvcc::CompactionStep;
+use varve_mvcc::store::CompactionStep;
 use varve_raftnode::{SnapshotWrite, WalWrite};
 use varve_telemetry::{GrpcMetrics, ProcessMetrics, Registrar, saturating};
 

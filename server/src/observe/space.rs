@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use varve_diagnosis::prefixes::{Group, group_of, merge_small};
 use varve_diagnosis::reports::{PrefixSpace, Space, key_text};
-use varve_mvcc::{ReadView, StoredVersion};
+use varve_mvcc::store::{ReadView, StoredVersion};
 
 /// Small groups are merged during the scan once there are more than this.
 const TRACKED: usize = 32_768;

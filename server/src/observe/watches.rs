@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use varve_diagnosis::reports::{WatcherLag, Watchers, key_text};
-use varve_mvcc::WatchMonitor;
+use varve_mvcc::store::WatchMonitor;
 
 use super::load::Client;
 

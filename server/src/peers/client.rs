@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{BoxStream, StreamExt as _, try_unfold};
 use http::{HeaderMap, Method, Request, Response, StatusCode, Uri};
-use varve_raftnode::PeerError as TransportError;
+use varve_raftnode::transport::PeerError as TransportError;
 
 use super::tickets::Tickets;
 
@@ -78,7 +78,7 @@ pub(crate) trait PeerTransport: std::fmt::Debug + Send + Sync {
     ) -> BoxFuture<'a, Result<Download, TransportError>>;
 }
 
-impl PeerTransport for varve_raftnode::PeerClient {
+impl PeerTransport for varve_raftnode::transport::PeerClient {
     fn request<'a>(
         &'a self,
         url: &'a str,
@@ -112,7 +112,10 @@ impl PeerTransport for varve_raftnode::PeerClient {
     }
 }
 
-async fn probe(client: &varve_raftnode::PeerClient, url: &str) -> Result<(), TransportError> {
+async fn probe(
+    client: &varve_raftnode::transport::PeerClient,
+    url: &str,
+) -> Result<(), TransportError> {
     let mut probe = Request::new(Bytes::new());
     *probe.uri_mut() = Uri::from_static(PROBE_PATH);
     let urls = [url.to_owned()];

@@ -7,7 +7,7 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use varve_raftnode::membership::Cluster;
-use varve_raftnode::{PeerFigures, Peers};
+use varve_raftnode::transport::{PeerFigures, Peers};
 
 /// The peer transport's part in membership.
 pub(crate) trait Links: Send + Sync + 'static {

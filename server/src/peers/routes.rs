@@ -12,8 +12,8 @@ use varve_archive::Position;
 use varve_raftnode::membership::Member;
 /// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.
 pub(crate) use varve_state::directory::decision::Standing;
-pub(crate) use varve_state::directory::evidence::Origin;
 use varve_state::disaster::Provenance;
+pub(crate) use varve_state::evidence::Origin;
 use varve_state::log_check::Lineage;
 
 use super::client::{Answer, PeerClient, PeerError};
@@ -333,7 +333,7 @@ impl PeerClient {
         request: Request<Bytes>,
         timeout: Duration,
     ) -> Result<Option<T>, PeerError> {
-        let mut result = Err(varve_raftnode::PeerError::NoUrls.into());
+        let mut result = Err(varve_raftnode::transport::PeerError::NoUrls.into());
         for url in &member.peer_urls {
             result = self.call(url, request.clone(), timeout).await;
             if result.is_ok() {

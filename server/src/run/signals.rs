@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::watch;
-use varve_state::StartError;
+use varve_machine::StartError;
 
 use crate::member::core::Core;
 use crate::serve::{Connector, Supervisor};

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use varve_archive::{
     ArchiveError, ArchiveThreads, Archiver, Local, Policy, Redactor, Repository, Writer,
 };
-use varve_state::StartError;
-use varve_state::auth::credentials;
+use varve_machine::StartError;
+use varve_machine::auth::credentials;
 
 pub(crate) use self::disk::MemberDisks;
 use crate::config::Config;

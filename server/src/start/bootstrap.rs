@@ -7,14 +7,14 @@ use std::sync::Arc;
 
 use varve_backend::Engine;
 use varve_backend_btree::FreelistType;
+use varve_machine::StartError;
+use varve_machine::apply::conf_change::preview;
+use varve_machine::fingerprint::Fingerprint;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_state::StartError;
-use varve_state::apply::conf_change::preview;
 use varve_state::database::{Database, EngineOptions, consistent_index};
-use varve_state::directory::evidence::Fingerprint;
-use varve_state::directory::layout::DataDir;
 use varve_state::directory::plan::Plan;
+use varve_state::layout::DataDir;
 use varve_state::stored_log::{is_conf_change, open_wal, v2_store};
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;

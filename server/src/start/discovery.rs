@@ -7,7 +7,7 @@ mod srv;
 mod v2;
 mod v3;
 
-use varve_state::StartError;
+use varve_machine::StartError;
 
 use super::join::{self, FirstStart};
 use crate::config::{Config, Discovery, InitialCluster};

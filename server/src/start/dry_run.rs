@@ -8,18 +8,18 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use varve_backend::{Backend, BackendOptions, Batch, Direction, Engine, KeyRange, MemoryEngine};
-use varve_mvcc::{StoreOptions, schema};
+use varve_machine::apply::conf_change::{has_listed, have_same_members, preview};
+use varve_machine::apply::quota::counted_bytes;
+use varve_machine::apply::stored_cluster;
+use varve_machine::{Seeded, StartError};
+use varve_mvcc::schema;
+use varve_mvcc::store::StoreOptions;
 use varve_proto::raftpb::EntryType;
 use varve_raftnode::membership::Cluster;
-use varve_state::Seeded;
-use varve_state::StartError;
-use varve_state::apply::conf_change::{has_listed, have_same_members, preview};
-use varve_state::apply::quota::counted_bytes;
-use varve_state::apply::stored_cluster;
 use varve_state::database::{Database, EngineOptions};
-use varve_state::directory::layout::{DataDir, unusable};
 use varve_state::directory::plan::check_pages;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::layout::{DataDir, unusable};
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::{OpenOptions, RealFs};
 
 use super::bootstrap::{self, Opening};

@@ -8,13 +8,13 @@ mod step;
 use std::borrow::Cow;
 use std::time::Duration;
 
+use varve_diagnosis::advice;
+use varve_machine::StartError;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_rpc::RpcError;
-use varve_state::StartError;
 
 use self::roster::{Roster, Setback, with_peers};
 use self::step::{Step, Traces, next_step};
-use super::advice;
 use super::join::{FirstStart, is_compatible};
 use super::repair::survey::Network as _;
 use super::repair::{HttpNetwork, REJOIN_WAIT, Recovered, Repair, Startup, listed_as};

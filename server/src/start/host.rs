@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use varve_machine::apply::ClusterView;
 use varve_proto::raftpb::{Message, MessageType};
-use varve_raftnode::{Node, PeerHost, ReceiveError, RequestError};
-use varve_state::apply::ClusterView;
+use varve_raftnode::transport::{PeerHost, ReceiveError};
+use varve_raftnode::{Node, RequestError};
 use varve_vfs::DynFs;
 
 use crate::duties::fork_check::ForkCheck;

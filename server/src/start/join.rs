@@ -8,12 +8,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+use varve_diagnosis::advice;
+use varve_machine::StartError;
+use varve_machine::apply::compat::minor;
 use varve_raftnode::membership::{Cluster, Member, cluster_id};
-use varve_state::StartError;
-use varve_state::apply::compat::minor;
-use varve_state::directory::refusal::{Evidence, decide};
+use varve_state::refusal::{Evidence, decide};
 
-use super::advice;
 use crate::config::{CompatVersion, Config, Scheme, Url};
 use crate::member::remote;
 use crate::peers::client::PeerClient;

@@ -1,8 +1,8 @@
 //! Logs the effective configuration and the store's compactions with etcd's messages and field names.
 use std::fmt::Display;
 
-use varve_mvcc::CompactionStep;
-use varve_state::directory::layout::MEMBER;
+use varve_mvcc::store::CompactionStep;
+use varve_state::layout::MEMBER;
 use varve_syntax::{format_duration, human_bytes};
 
 use crate::config::{Access, AutoCompaction, Config};

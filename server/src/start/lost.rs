@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use rustix::fs::{Access, access};
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
+use varve_diagnosis::advice;
+use varve_diagnosis::remedy::REVISION_BUMP;
+use varve_machine::StartError;
 use varve_state::database::Database;
-use varve_state::directory::advice::{self, REVISION_BUMP};
-use varve_state::directory::evidence::Files;
-use varve_state::{
-    Identity, MemberPlace, ReplayError, RestoreOptions, StartError, restore_archive,
-};
+use varve_state::evidence::Files;
+use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};
 use varve_vfs::DynFs;
 
 use crate::config::{Config, EngineKind};

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use varve_archive::unix_ms;
 use varve_backend::{BackendOptions, CommitStats};
-use varve_mvcc::{Publish, StoreOptions};
-use varve_raftnode::{Bootstrapped, NodeConfig, PeerConfig, PeerTimings};
-use varve_state::directory::layout::DataDir;
+use varve_mvcc::store::{Publish, StoreOptions};
+use varve_raftnode::transport::{PeerConfig, PeerTimings};
+use varve_raftnode::{Bootstrapped, NodeConfig};
+use varve_state::layout::DataDir;
 use varve_tls::ClientTls;
 use varve_vfs::DynFs;
 

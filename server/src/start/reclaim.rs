@@ -1,7 +1,7 @@
 //! `--bootstrap-defrag-threshold-megabytes`: gives unused space of the database back before the member serves.
 
 use varve_backend::Result;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 
 /// Gives back what the database does not use, if that is at least `threshold` bytes.
 pub(super) fn give_back_unused(store: &Store, threshold: u64) -> Result<()> {

@@ -3,12 +3,12 @@
 //! Called by the start-up code once the data directory is open, before anything is written to it. A member
 //! goes on as what its directory is of, and one that joins becomes what its cluster agreed on: a cluster that
 //! was not told to be raised can always go back to the etcd that it came from.
+use varve_machine::StartError;
+use varve_machine::apply::compat::{Minor, minor};
+use varve_machine::apply::has_v2_keys_after;
 use varve_mvcc::schema;
-use varve_state::StartError;
-use varve_state::apply::compat::{Minor, minor};
-use varve_state::apply::has_v2_keys_after;
-use varve_state::directory::refusal::{Evidence, decide};
-use varve_state::directory::side_file::{Contents, SideFile};
+use varve_state::refusal::{Evidence, decide};
+use varve_state::side_file::{Contents, SideFile};
 use varve_state::stored_release::{UNDECIDED, WITHOUT_TERM, release_for};
 
 use super::bootstrap::Opened;

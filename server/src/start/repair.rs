@@ -19,10 +19,10 @@ mod sources;
 mod startup;
 pub(crate) mod survey;
 
-use varve_state::StartError;
+use varve_machine::StartError;
 pub(crate) use varve_state::directory::decision::REJOIN_WAIT;
-use varve_state::directory::evidence::{Files, Journal};
-use varve_state::directory::layout::DataDir;
+use varve_state::evidence::{Files, Journal};
+use varve_state::layout::DataDir;
 
 pub(crate) use self::execute::Recovered;
 pub(crate) use self::findings::Ended;

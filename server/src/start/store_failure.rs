@@ -5,7 +5,7 @@
 use std::sync::{Arc, OnceLock};
 
 use varve_backend::{Error, OnFailure};
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_raftnode::{Ender, Node};
 
 /// Carries the news from the store to the node.

@@ -2,9 +2,9 @@
 use std::sync::Arc;
 
 use varve_archive::{Archiver, Clock, Policy, Repository};
-use varve_mvcc::Store;
+use varve_machine::StartError;
+use varve_mvcc::store::Store;
 use varve_raftnode::{StateMachine, Transport};
-use varve_state::StartError;
 use varve_vfs::DynFs;
 
 use super::{Member, Settings, V2Store};

@@ -8,6 +8,7 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use http::HeaderMap;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
+use varve_machine::apply::compat::{minor, one_below};
 use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
@@ -24,7 +25,6 @@ use varve_rpc::{
     Budget, EncodedMessage, Method, RequestCtx, RequestStream, ResponseSink, RpcError,
     Services as _, Status, call_unary, decode, undecodable,
 };
-use varve_state::apply::compat::{minor, one_below};
 
 use super::Member;
 use super::auth::{AuthRequest, ROOT};

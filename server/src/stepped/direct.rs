@@ -9,11 +9,11 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use http::{HeaderMap, Request, Response};
 use tokio::sync::oneshot;
+use varve_machine::StartError;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::StateExport;
 use varve_rpc::{Method, RpcError};
 use varve_snap::Snapshotter;
-use varve_state::StartError;
 
 use super::executor::Executor;
 use super::network::{Content, Outbox, collect, respond, respond_early};

@@ -12,7 +12,7 @@ use futures_util::future::BoxFuture;
 use futures_util::task::AtomicWaker;
 use tokio::runtime::{Builder, EnterGuard, Runtime};
 use tokio::time::Instant;
-use varve_state::StartError;
+use varve_machine::StartError;
 
 use crate::runtime::SIMULATED;
 

@@ -13,7 +13,7 @@ use http_body_util::{BodyExt as _, Full};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
-use varve_raftnode::{PeerError, PeerFigures, PeerHost};
+use varve_raftnode::transport::{PeerError, PeerFigures, PeerHost};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use super::Member;

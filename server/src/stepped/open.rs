@@ -6,15 +6,16 @@ use std::time::Duration;
 
 use varve_backend_btree::BtreeOptions;
 use varve_backend_lsm::LsmOptions;
-use varve_mvcc::{ManualClock, Store};
+use varve_machine::apply::conf_change::learner_count;
+use varve_machine::{Seeded, StartError};
+use varve_mvcc::ManualClock;
+use varve_mvcc::store::Store;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{StateMachine, Stepper, Transport};
 use varve_rpc::Budget;
-use varve_state::apply::conf_change::learner_count;
 use varve_state::database::EngineOptions;
-use varve_state::directory::evidence::Files;
-use varve_state::directory::layout::DataDir;
-use varve_state::{Seeded, StartError};
+use varve_state::evidence::Files;
+use varve_state::layout::DataDir;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use varve_archive::{Archiver, Clock, Policy, Repository};
 use varve_backend::ScrubPosition;
-use varve_mvcc::Store;
+use varve_machine::StartError;
+use varve_mvcc::store::Store;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Message;
 use varve_raftnode::{Role, StateMachine, Transport};
-use varve_state::StartError;
 use varve_vfs::DynFs;
 
 use super::direct::{Announcement, Peers, network};

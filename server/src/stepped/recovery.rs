@@ -3,8 +3,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use varve_machine::StartError;
 use varve_proto::raftpb::Snapshot;
-use varve_state::{PromoteOptions, Standby, StartError};
+use varve_state::{PromoteOptions, Standby};
 use varve_vfs::DynFs;
 
 use super::direct::{Peers, network};

@@ -3,6 +3,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
+use varve_machine::apply::FlatTxn;
+use varve_machine::apply::request::RequestKind;
+use varve_machine::propose::{Proposable, ValidTxn};
 use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::request_op::Request as Inner;
 use varve_proto::etcdserverpb::{
@@ -14,9 +17,6 @@ use varve_proto::prost::Message;
 use varve_raftnode::NoPeers;
 use varve_raftnode::membership::{Member as Peer, cluster_id};
 use varve_rpc::decode;
-use varve_state::apply::FlatTxn;
-use varve_state::apply::request::RequestKind;
-use varve_state::propose::{Proposable, ValidTxn};
 use varve_vfs::SimFs;
 
 use super::*;

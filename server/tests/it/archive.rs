@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use varve_backend_btree::BtreeEngine;
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 use varve_proto::etcdserverpb::cluster_client::ClusterClient;
 use varve_proto::etcdserverpb::{
     CompactionRequest, LeaseRevokeRequest, MemberAddRequest, PutRequest,

@@ -121,7 +121,7 @@ impl Clients {
     /// Keys that begin with `prefix`, the oldest first.
     async fn by_age(&mut self, prefix: &str) -> RangeResponse {
         let request = RangeRequest {
-            range_end: varve_mvcc::prefix_end(prefix.as_bytes()),
+            range_end: varve_mvcc::store::prefix_end(prefix.as_bytes()),
             sort_order: SortOrder::Ascend.into(),
             sort_target: SortTarget::Create.into(),
             keys_only: true,

@@ -13,7 +13,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
-use varve_server::{Access, AutoCompaction, Config, Environment, Parsed, Url};
+use varve_server::advanced::{Access, AutoCompaction, Environment, Parsed};
+use varve_server::{Config, Url};
 
 use super::harness::{CLIENT_PORT, PEER_PORT, own_address, require_varve};
 use rows::{Expect, Row, rows};

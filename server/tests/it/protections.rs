@@ -9,7 +9,8 @@ use std::process::Command;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
-use varve_server::{Config, Environment, Parsed, Run};
+use varve_server::Config;
+use varve_server::advanced::{Environment, Parsed, Run};
 use varve_tls::TlsFiles;
 
 use crate::client::block_on;

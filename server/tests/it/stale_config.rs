@@ -1,8 +1,9 @@
 //! Configurations that some etcd release serves with: stale settings, zero values and colliding variables.
 use std::time::Duration;
 
-use varve_server::{
-    AutoCompaction, Config, ConfigError, Environment, LogLevel, Parsed, ProxyMode, Run,
+use varve_server::Config;
+use varve_server::advanced::{
+    AutoCompaction, ConfigError, Environment, LogLevel, Parsed, ProxyMode, Run,
 };
 
 use crate::commands::Process;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::Value as Json;
 use varve_backend::{Backend, BackendOptions, Batch, Bucket, Engine as _};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Store, StoreOptions};
+use varve_mvcc::store::{Store, StoreOptions};
 use varve_vfs::RealFs;
 
 use crate::archive::members;
@@ -265,7 +265,7 @@ const META: Bucket = Bucket::new("meta");
 
 fn row(revision: i64) -> (Vec<u8>, Vec<u8>) {
     use prost::Message as _;
-    let key = varve_mvcc::RowKey::put(varve_mvcc::Revision::new(revision, 0)).encode();
+    let key = varve_mvcc::store::RowKey::put(varve_mvcc::Revision::new(revision, 0)).encode();
     let kv = varve_proto::mvccpb::KeyValue {
         key: format!("k{revision}").into(),
         create_revision: revision,

@@ -5,7 +5,8 @@ use prost::Message as _;
 use varve_backend::bbolt::{BUCKET_FLAG, BucketHeader, Meta, NO_FREELIST, PageBuilder};
 use varve_backend::{Batch, Engine as _};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Revision, RowKey, schema};
+use varve_mvcc::store::RowKey;
+use varve_mvcc::{Revision, schema};
 use varve_proto::mvccpb::KeyValue;
 use varve_vfs::RealFs;
 

@@ -6,15 +6,14 @@ use std::time::Duration;
 use prost::Message as _;
 use serde_json::Value;
 use varve_backend::{Direction, KeyRange};
+use varve_machine::{EngineKind, StartError};
 use varve_mvcc::schema;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::raftpb::{ConfState, Entry, HardState};
 use varve_raftnode::membership::cluster_id;
 use varve_server::Server;
 use varve_state::database::{Database, EngineOptions};
-use varve_state::{
-    EngineKind, InitialCluster, PromoteOptions, Promoted, Rebuild, Standby, StartError,
-};
+use varve_state::{InitialCluster, PromoteOptions, Promoted, Rebuild, Standby};
 use varve_vfs::{CrashRule, Fault, Fs as _, OpenOptions, SimFs, durable};
 use varve_wal::{Wal, WalOptions};
 

@@ -104,7 +104,8 @@ fn sound_db() -> &'static [u8] {
         let engine = BtreeEngine::open_unverified(RealFs::shared(), &path, options).unwrap();
         let mut batch = Batch::new();
         for revision in 1..=40_i64 {
-            let key = varve_mvcc::RowKey::put(varve_mvcc::Revision::new(revision, 0)).encode();
+            let key =
+                varve_mvcc::store::RowKey::put(varve_mvcc::Revision::new(revision, 0)).encode();
             // key "k", create, mod, version, value "v".
             let low = u8::try_from(revision).unwrap();
             let value = vec![0x0a, 1, b'k', 0x10, 1, 0x18, low, 0x20, low, 0x2a, 1, b'v'];

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use serde_json::Value as Json;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Store, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::Store;
 use varve_vfs::RealFs;
 
 use crate::member_fixture::{

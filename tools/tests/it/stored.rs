@@ -7,7 +7,7 @@ use serde_json::Value as Json;
 use varve_backend::{Backend, BackendOptions, Engine as _, copy};
 use varve_backend_btree::BtreeEngine;
 use varve_backend_lsm::LsmEngine;
-use varve_mvcc::{Store, StoreOptions};
+use varve_mvcc::store::{Store, StoreOptions};
 
 use crate::tool::{Run, run_in};
 

@@ -4,7 +4,7 @@ use varve_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_proto::wire::{self, Fields};
-use varve_server::rpc::Method;
+use varve_rpc::Method;
 use varve_server::stepped::{Call, Member, ROOT};
 
 use super::fault_bugs::FaultBug;

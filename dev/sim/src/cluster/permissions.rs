@@ -8,7 +8,7 @@ mod accounts;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, EntryType};

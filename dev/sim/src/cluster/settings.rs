@@ -1,7 +1,8 @@
 //! How a cluster is set up, drawn from a seed.
 
+use varve_server::EngineKind;
+use varve_server::advanced::CompatVersion;
 use varve_server::stepped::Numbers;
-use varve_server::{CompatVersion, EngineKind};
 
 use super::TICK;
 use crate::net::Weather;

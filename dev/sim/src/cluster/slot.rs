@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicI64;
 
 use varve_raftnode::Status;
+use varve_server::EngineKind;
+use varve_server::advanced::CompatVersion;
 use varve_server::stepped::{Call, Flags, Member, Process};
-use varve_server::{CompatVersion, EngineKind};
 use varve_vfs::{CrashRule, SimFs};
 
 use super::carry::Outbox;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{CommitLimit, Fatal, PendingSnapshot, Reconfigure, StateExport, StateMachine};
 use varve_server::stepped::V2Store;

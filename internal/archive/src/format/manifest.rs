@@ -133,7 +133,6 @@ pub struct Origin {
 
 impl Origin {
     /// The origin of a directory that was restored to `position` of `source`, which is not an archive. `nonce` is random.
-    #[doc(hidden)]
     pub fn outside(source: &str, position: Position, nonce: u64) -> Self {
         Self {
             lineage: format!("{nonce:016x}"),
@@ -148,7 +147,6 @@ impl Origin {
     }
 
     /// Makes the member supersede whatever its archive holds when it first reads it.
-    #[doc(hidden)]
     #[must_use]
     pub fn replacing_all(self, replaces_all: bool) -> Self {
         Self {

@@ -43,13 +43,11 @@ impl Position {
     }
 
     /// Whether equality with this position proves a common history.
-    #[doc(hidden)]
     pub fn has_fingerprint(self) -> bool {
         self.fingerprint != UNKNOWN
     }
 
     /// This position, if its entry is a request with this data.
-    #[doc(hidden)]
     #[must_use]
     pub fn of_request(self, data: &[u8]) -> Self {
         let fingerprint = extend(UNKNOWN, self.term, self.index, data);
@@ -60,13 +58,11 @@ impl Position {
     }
 
     /// The index, the term and the fingerprint.
-    #[doc(hidden)]
     pub fn to_words(self) -> [u64; 3] {
         [self.index, self.term, self.fingerprint]
     }
 
     /// The inverse of [`to_words`](Self::to_words), with an unknown revision.
-    #[doc(hidden)]
     pub fn from_words([index, term, fingerprint]: [u64; 3]) -> Self {
         Self {
             index,

@@ -355,7 +355,6 @@ impl Chain {
     }
 
     /// Whether this history's log includes `position`. `None` if the archive lacks the evidence.
-    #[doc(hidden)]
     pub fn includes(&self, position: Position) -> Result<Option<bool>> {
         let timelines = &self.history.timelines;
         if timelines.iter().any(|timeline| timeline.mentions(position)) {

@@ -76,13 +76,11 @@ impl Health {
 
     /// The number of other current histories that this member has written or that a restore split from its own, as of
     /// the last pruning.
-    #[doc(hidden)]
     pub fn competing_histories(&self) -> u64 {
         self.competing.load(Ordering::Relaxed)
     }
 
     /// The number of current histories with another cluster ID. With any, a reader has to name a timeline.
-    #[doc(hidden)]
     pub fn foreign_histories(&self) -> u64 {
         self.foreign.load(Ordering::Relaxed)
     }

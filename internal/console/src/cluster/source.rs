@@ -40,7 +40,6 @@ pub trait Source: Send + Sync + 'static {
     }
 
     /// Whether the console reaches its member over TLS, and must therefore avoid other members' plaintext URLs.
-    #[doc(hidden)]
     fn requires_tls(&self) -> bool {
         false
     }

@@ -2,15 +2,15 @@
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use varve_syntax::shell;
+
 use super::{Examined, Finding};
-use crate::shell;
 use crate::units::time;
 
 /// Enough time to renew a certificate without haste.
 const WARNING: Duration = Duration::from_hours(30 * 24);
 
 /// A note if a file expires within 30 days, or if its `expiry` is unknown. `owner` is the party that uses the file.
-#[doc(hidden)]
 pub fn check_expiry(owner: &str, file: &Path, expiry: Option<SystemTime>) -> Option<Finding> {
     let shown = file.display();
     let Some(expiry) = expiry else {

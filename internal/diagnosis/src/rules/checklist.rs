@@ -11,7 +11,6 @@ const RECENT_SECONDS: f64 = 25.0 * 3600.0;
 const SNAPSHOT_SENT: &str = "varve_snapshot_sent_timestamp_seconds";
 
 /// Checks the production checklist. It is not part of [`diagnose`](super::diagnose), because a healthy cluster may ignore it.
-#[doc(hidden)]
 pub fn checklist(members: &[Examined<'_>]) -> Vec<Finding> {
     // A gRPC proxy lists itself, without an ID, and has the metrics of only one member.
     if members.iter().all(|it| it.member.id == 0) {

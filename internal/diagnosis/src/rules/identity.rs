@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use super::{Examined, Finding};
 
 /// The program that a member runs.
-#[doc(hidden)]
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
 pub struct Program {

@@ -10,11 +10,9 @@ use crate::units::number;
 pub(super) const LAG: u64 = 5_000;
 
 /// The advice for a learner whose voters do not respond.
-#[doc(hidden)]
 pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a learner survives, follow \"Promote the standby\" in the guide, which uses varve recover --alone.";
 
 /// The summary when the voters that were not checked may have a leader among themselves.
-#[doc(hidden)]
 pub const NO_LEADER_SEEN: &str = "The members that could be checked have no leader";
 
 /// Findings about quorum and leadership.

@@ -6,7 +6,6 @@ const ONLY_PLAINTEXT: &str = "it advertises only plaintext URLs, which a TLS cli
 /// The member's client URLs. With `requires_tls`, omits plaintext URLs, which would expose the user's credentials.
 ///
 /// Fails if that leaves none. A member that has never started has none to begin with.
-#[doc(hidden)]
 pub fn usable_urls(member: &Member, requires_tls: bool) -> Result<Vec<&String>, String> {
     let is_tls = |url: &str| url.starts_with("https:") || url.starts_with("unixs:");
     let urls = member.client_urls.iter();
@@ -19,7 +18,6 @@ pub fn usable_urls(member: &Member, requires_tls: bool) -> Result<Vec<&String>, 
 
 /// The member's [`usable_urls`]. It omits those that other `members` advertise too, such as localhost or a load balancer,
 /// unless that leaves none.
-#[doc(hidden)]
 pub fn own_urls<'a>(
     member: &'a Member,
     members: &[Member],

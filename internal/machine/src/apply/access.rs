@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use varve_mvcc::Lessor;
+use varve_mvcc::store::Lessor;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestHeader};
 use varve_proto::rpc::RpcError;
 

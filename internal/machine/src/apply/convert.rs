@@ -1,6 +1,6 @@
 //! From request messages to the store's options.
 use bytes::Bytes;
-use varve_mvcc::{RangeOptions, SortOrder, SortTarget};
+use varve_mvcc::store::{RangeOptions, SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{RangeRequest, range_request};
 
 /// The range a request asks for. Sort enums outside etcd's are refused before this

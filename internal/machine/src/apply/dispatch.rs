@@ -1,7 +1,7 @@
 //! Normal entries: decode the request, run it, answer whoever waits.
 
 use bytes::Bytes;
-use varve_mvcc::WriteTxn;
+use varve_mvcc::store::WriteTxn;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::Entry;
 use varve_proto::rpc::{RpcError, Status};

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use tokio::time::Instant;
-use varve_mvcc::{Store, WriteTxn};
+use varve_mvcc::store::{Store, WriteTxn};
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::raftpb::Entry;
 use varve_proto::rpc::{RpcError, Status};

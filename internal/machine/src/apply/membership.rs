@@ -1,7 +1,8 @@
 //! Entries that change who belongs to the cluster: conf changes, published attributes, versions.
 //!
 //! Source: etcd `server/etcdserver/api/membership/cluster.go`.
-use varve_mvcc::{WriteTxn, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::WriteTxn;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::raftpb::{ConfChange, ConfChangeSingle, ConfChangeV2, ConfState, Entry};
 use varve_proto::rpc::{RpcError, Status};

@@ -10,11 +10,9 @@ pub trait ApplyObserver: Send + Sync {
     fn applied(&self, _op: &'static str, _success: bool, _took: Duration) {}
 
     /// The entry at `index` was applied, and no later one has begun.
-    #[doc(hidden)]
     fn reached(&self, _index: u64) {}
 
     /// Whether [`reached`](Self::reached) must be called for each of the next entries, instead of once per group.
-    #[doc(hidden)]
     fn wants_each_entry(&self) -> bool {
         false
     }

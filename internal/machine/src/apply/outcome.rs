@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use varve_mvcc::RangeResult;
+use varve_mvcc::store::RangeResult;
 use varve_proto::etcdserverpb::AlarmMember;
 use varve_v2store::{Error as V2Error, Event as V2Event};
 

@@ -2,7 +2,7 @@
 //!
 //! The member that proposes a request loads them first, which delays only that request. The others skip the reads that
 //! only a response needs, and load the first row of each entry in a group at once.
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 
 use super::entry::Request;
 pub use super::txn::rows::of_put;

@@ -1,6 +1,6 @@
 //! What a request may cost in space. Source: etcd `server/storage/quota.go`.
 use varve_backend::Sizes;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::etcdserverpb::PutRequest;
 
 use super::txn::{FlatTxn, Op};

@@ -11,7 +11,8 @@ use std::path::Path;
 
 use bytes::Bytes;
 use varve_backend::Export;
-use varve_mvcc::{StoreExport, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::StoreExport;
 use varve_proto::raftpb::{ConfChangeSingle, ConfChangeType, ConfState, Snapshot};
 use varve_raftnode::{Fatal, PendingExport};
 use varve_v2store::Store as V2Store;

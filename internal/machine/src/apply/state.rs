@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend::{Backend, ErrorKind};
-use varve_mvcc::{Store, WriteTxn};
+use varve_mvcc::store::{Store, WriteTxn};
 use varve_proto::raftpb::{ConfChangeSingle, Entry, EntryType, Snapshot};
 use varve_raftnode::membership::MembershipChange;
 use varve_raftnode::{

@@ -8,7 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use varve_backend::{Bucket, Direction, KeyRange, Snapshot};
-use varve_mvcc::{Store, WriteTxn, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::{Store, WriteTxn};
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::membership::{Cluster, Member, MembershipChange, conf_state_json, to_json};
 

@@ -7,7 +7,8 @@
 //! Source: etcd `server/storage/schema/{schema,migration}.go` and `api/membership/store.go`.
 use bytes::Bytes;
 use varve_backend::View;
-use varve_mvcc::{Store, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::Store;
 use varve_raftnode::Fatal;
 
 use super::compat::{minor, storage_version_for};

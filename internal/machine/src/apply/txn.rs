@@ -10,7 +10,9 @@ use std::cmp::Ordering;
 
 use bytes::Bytes;
 use smallvec::{SmallVec, smallvec};
-use varve_mvcc::{Comparison, KeyField, Lessor, RangeOptions, RangeResult, ReadView, WriteTxn};
+use varve_mvcc::store::{
+    Comparison, KeyField, Lessor, RangeOptions, RangeResult, ReadView, WriteTxn,
+};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_proto::rpc::RpcError;

@@ -132,7 +132,6 @@ impl Waiters {
     }
 
     /// The total run time of all members' entries, each rounded down to milliseconds.
-    #[doc(hidden)]
     pub fn blocked(&self) -> Duration {
         Duration::from_millis(self.blocked_millis.load(Ordering::Relaxed))
     }

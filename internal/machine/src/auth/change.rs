@@ -2,7 +2,7 @@
 //! `server/etcdserver/apply/apply_auth.go`.
 
 use bytes::Bytes;
-use varve_mvcc::WriteTxn;
+use varve_mvcc::store::WriteTxn;
 use varve_proto::authpb::{Permission, Role, permission};
 use varve_proto::etcdserverpb::{
     AuthRoleGrantPermissionRequest, AuthRoleRevokePermissionRequest, AuthUserAddRequest,

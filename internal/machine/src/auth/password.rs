@@ -42,7 +42,6 @@ pub fn hash(password: impl AsRef<[u8]>, cost: u32) -> Result<String, HashError> 
 }
 
 /// Decodes a request's `hashedPassword` like Go's `base64.StdEncoding`, which ignores line breaks and trailing bits.
-#[doc(hidden)]
 pub fn decode_hash(encoded: &str) -> Option<Vec<u8>> {
     const LENIENT: GeneralPurpose = GeneralPurpose::new(
         &base64::alphabet::STANDARD,

@@ -9,7 +9,8 @@
 
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, KeyRange, MAX_KEY_LEN, View};
-use varve_mvcc::{WriteTxn, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::WriteTxn;
 use varve_proto::authpb::Role;
 use varve_proto::prost::Message;
 use varve_proto::rpc::RpcError;

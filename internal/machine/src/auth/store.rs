@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use varve_backend::View;
-use varve_mvcc::WriteTxn;
+use varve_mvcc::store::WriteTxn;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::raftpb::Entry;
 use varve_proto::rpc::RpcError;

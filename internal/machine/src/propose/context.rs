@@ -1,5 +1,5 @@
 //! The cluster state against which a request is validated.
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::rpc::{RpcError, Status};
 

@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use parking_lot::Mutex;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::DynFs;
 
 /// Work shorter than this shows no bar.

@@ -4,10 +4,10 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use varve_backend_btree::BtreeSalvage;
 use varve_mvcc::schema;
-use varve_state::directory::evidence::Objection;
-use varve_state::directory::layout::{MEMBER, QUARANTINE};
 use varve_state::directory::locate::Kind;
-use varve_state::directory::shell;
+use varve_state::evidence::Objection;
+use varve_state::layout::{MEMBER, QUARANTINE};
+use varve_syntax::shell;
 
 use super::file::DbFile;
 use super::foreign::{is_foreign, known_buckets};

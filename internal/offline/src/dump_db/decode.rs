@@ -3,7 +3,8 @@
 //! What does not decode is shown as it is.
 use prost::Message as _;
 use serde_json::{Value as Json, json};
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::authpb::{Permission, Role, permission};
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
 use varve_proto::leasepb::Lease;

@@ -18,13 +18,13 @@ use varve_backend::bbolt::{META_LEN, Meta, MetaFault};
 use varve_backend::{Direction, KeyRange, Snapshot};
 use varve_backend_btree::{BtreeEngine, BtreeOptions, BtreeSnapshot};
 use varve_backend_lsm::LsmEngine;
+use varve_machine::EngineKind;
 use varve_mvcc::Db;
-use varve_state::EngineKind;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::digest::Digest;
-use varve_state::directory::layout::{self, checksums_of};
 use varve_state::directory::locate::{Kind, Located, locate};
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::layout::{self, checksums_of};
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, File, OpenOptions, RealFs};
 
 use super::embedded::{self, Replayed, warn_of_log};

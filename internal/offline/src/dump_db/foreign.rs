@@ -1,6 +1,7 @@
 //! Tells another program's bbolt file from etcd's, whose rules its records need not follow.
 use varve_backend::{Direction, KeyRange, Result, Snapshot};
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 
 use super::recover::{META_SESSION, is_valid};
 

@@ -24,9 +24,10 @@ use varve_backend::bbolt::{
     META_LEN, Meta, PageHeader,
 };
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Revision, RowKey, schema};
-use varve_state::directory::layout::checksums_of;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_mvcc::store::RowKey;
+use varve_mvcc::{Revision, schema};
+use varve_state::layout::checksums_of;
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, File, FileStat, OpenOptions};
 
 use super::temp::TempFile;

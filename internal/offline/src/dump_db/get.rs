@@ -5,7 +5,8 @@ use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use prost::Message as _;
 use varve_kubernetes::Filter;
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::mvccpb::KeyValue;
 
 use super::args::{Get, Keys};

@@ -10,7 +10,8 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use prost::Message as _;
 use varve_backend::{Direction, KeyRange, Snapshot};
-use varve_mvcc::{Revision, RowKey, schema};
+use varve_mvcc::store::RowKey;
+use varve_mvcc::{Revision, schema};
 use varve_proto::mvccpb::KeyValue;
 
 use super::file::DbFile;
@@ -18,7 +19,7 @@ use crate::console::Console;
 
 /// Prints the hash of all buckets.
 pub(super) fn all(file: &DbFile, console: &mut Console<'_>) -> Result<()> {
-    let hash = file.look(|snapshot| Ok(varve_mvcc::hash_snapshot(snapshot)))??;
+    let hash = file.look(|snapshot| Ok(varve_mvcc::store::hash_snapshot(snapshot)))??;
     writeln!(
         console.out,
         "db path: {}\nHash: {hash}",

@@ -8,7 +8,8 @@ use std::time::Instant;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use varve_backend::Bucket;
-use varve_mvcc::{Revision, RowKey, schema};
+use varve_mvcc::store::RowKey;
+use varve_mvcc::{Revision, schema};
 
 use super::file::DbFile;
 use crate::console::Console;

@@ -10,7 +10,8 @@ use varve_backend::bbolt::{
     BUCKET_FLAG, BUCKET_LEN, ELEMENT_LEN, HEADER_LEN, LEAF, LeafElement, PageHeader,
 };
 use varve_backend_btree::BtreeSalvage;
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::mvccpb::KeyValue;
 use varve_vfs::File;
 

@@ -9,7 +9,8 @@ use serde_json::{Value as Json, json};
 use varve_backend::bbolt::Meta;
 use varve_backend::{Direction, KeyRange, Snapshot};
 use varve_backend_btree::PageKind;
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 
 use super::file::{DbFile, Reading};
 use super::store::Sizes;

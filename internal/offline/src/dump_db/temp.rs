@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Result, anyhow};
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, File, FileStat, Fs as _, OpenOptions, RealFs};
 
 /// The most space that a copy must leave free on the disk of a running member.

@@ -4,7 +4,7 @@ use std::path::Path;
 use anyhow::Result;
 use varve_state::directory::locate::Located;
 use varve_state::directory::packed;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::DynFs;
 
 use super::temp::TempFile;

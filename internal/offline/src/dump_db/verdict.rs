@@ -6,7 +6,7 @@ use anyhow::{Result, bail};
 use varve_backend::Engine as _;
 use varve_backend::Snapshot;
 use varve_mvcc::schema;
-use varve_state::directory::layout;
+use varve_state::layout;
 
 use super::Digest;
 use super::file::{DbFile, Reading};

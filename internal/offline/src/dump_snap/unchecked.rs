@@ -9,8 +9,8 @@ use std::{fs, io};
 use anyhow::{Context as _, Result};
 use varve_backend_btree::Sidecar;
 use varve_backend_lsm::LsmEngine;
-use varve_state::directory::layout::{DB, MEMBER_ENTRIES, SNAP, WAL};
 use varve_state::directory::locate::{Kind, Located, locate};
+use varve_state::layout::{DB, MEMBER_ENTRIES, SNAP, WAL};
 
 use crate::console::Console;
 

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};
 use serde_json::{Value as Json, json};
-use varve_state::directory::replay::{Deleted, Error, Selection, deleted_keys};
+use varve_state::replay::{Deleted, Error, Selection, deleted_keys};
 
 use super::args::Cli;
 use super::listing::Listing;

@@ -3,7 +3,7 @@ use std::collections::{BTreeSet, HashMap};
 
 use anyhow::{Result, bail};
 use varve_kubernetes::Filter as ObjectFilter;
-use varve_state::directory::replay::Change;
+use varve_state::replay::Change;
 
 use super::args::Cli;
 use super::request::Request;

@@ -2,9 +2,9 @@
 use std::path::Path;
 
 use prost::Message as _;
+use varve_machine::auth::credentials;
 use varve_proto::raftpb::Entry;
-use varve_state::auth::credentials;
-use varve_state::directory::replay::Logged;
+use varve_state::replay::Logged;
 use varve_wal::outline::Outline;
 use varve_wal::{Record, RecordKind};
 

@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde_json::{Map, Value as Json, json};
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::raftpb::{ConfChange, HardState};
-use varve_state::directory::replay::Logged;
+use varve_state::replay::Logged;
 
 use super::args::Cli;
 use super::listing::Listing;

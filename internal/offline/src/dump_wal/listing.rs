@@ -3,7 +3,7 @@ use std::ops::Range;
 
 use anyhow::Result;
 use bytes::Bytes;
-use varve_state::directory::replay::{Analysis, Change, Log, Logged, Outcome, Scratch, Status};
+use varve_state::replay::{Analysis, Change, Log, Logged, Outcome, Scratch, Status};
 
 use super::args::{Cli, Mode};
 use super::filter::Filter;

@@ -1,6 +1,6 @@
 //! An entry's outcome as text and as JSON.
 use serde_json::{Value as Json, json};
-use varve_state::directory::replay::{Change, Status};
+use varve_state::replay::{Change, Status};
 
 use super::listing::Effect;
 use crate::go_text::go_quoted;

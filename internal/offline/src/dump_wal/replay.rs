@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use anyhow::{Result, anyhow};
 use clap::Args;
-use varve_state::directory::layout::{DB, LSM};
-use varve_state::directory::replay::{Error, Inputs, Log, Role, Scratch, Stored};
+use varve_state::layout::{DB, LSM};
+use varve_state::replay::{Error, Inputs, Log, Role, Scratch, Stored};
 use varve_vfs::RealFs;
 
 use super::place::Place;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result};
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
-use varve_state::CompatVersion;
+use varve_machine::CompatVersion;
 
 use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::certs::args::CertsCommand;

@@ -6,7 +6,7 @@ use anyhow::{Context as _, Result, ensure};
 use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_backend_lsm::{LsmEngine, LsmOptions};
-use varve_state::directory::layout::{self, DataDir};
+use varve_state::layout::{self, DataDir};
 use varve_vfs::DynFs;
 
 use crate::dump_db::DbFile;

@@ -6,10 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use varve_backend::Engine as _;
-use varve_state::directory::{
-    advice::{Remedy, Subject},
-    layout,
-};
+use varve_diagnosis::remedy::{Remedy, Subject};
+use varve_state::layout;
 use varve_vfs::{DynFs, File, OpenOptions};
 
 use crate::console::{Console, Progress};

@@ -13,10 +13,10 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail};
 use bytes::Bytes;
 use varve_backend::{Batch, Snapshot};
+use varve_machine::CompatVersion;
 use varve_mvcc::schema;
 use varve_proto::raftpb::EntryType;
 use varve_proto::versionpb::required_release;
-use varve_state::CompatVersion;
 use varve_vfs::{DynFs, owner};
 use varve_wal::Wal;
 

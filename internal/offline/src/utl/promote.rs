@@ -6,10 +6,12 @@ use anyhow::{Context as _, Result, anyhow, bail, ensure};
 use clap::Args;
 use serde_json::json;
 use varve_archive::format_time;
-use varve_state::directory::advice::{self, Subject};
-use varve_state::directory::layout::DataDir;
+use varve_diagnosis::advice;
+use varve_diagnosis::remedy::Subject;
+use varve_machine::StartError;
 use varve_state::directory::locate::locate;
-use varve_state::{InitialCluster, PromoteOptions, Promoted, Recency, Standby, StartError};
+use varve_state::layout::DataDir;
+use varve_state::{InitialCluster, PromoteOptions, Promoted, Recency, Standby};
 use varve_vfs::owner;
 
 use super::exit::bad_feature;

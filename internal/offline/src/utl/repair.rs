@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
 use varve_backend::ErrorKind;
-use varve_state::directory::advice::Subject;
-use varve_state::directory::evidence::{Files, Objection};
-use varve_state::directory::layout::DataDir;
+use varve_diagnosis::remedy::Subject;
+use varve_machine::{EngineKind, StartError};
 use varve_state::directory::locate::locate;
 use varve_state::directory::repair::{Plan, Remedy, Source};
-use varve_state::{EngineKind, StartError};
+use varve_state::evidence::{Files, Objection};
+use varve_state::layout::DataDir;
 use varve_vfs::owner;
 
 use crate::console::Console;

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
 use clap::{Args, ValueEnum};
+use varve_machine::apply::conf_change::conf_state;
 use varve_raftnode::membership::Cluster;
-use varve_state::apply::conf_change::conf_state;
-use varve_state::directory::layout::DataDir;
+use varve_state::layout::DataDir;
 use varve_state::repair_members::{Record, repair_members};
 use varve_vfs::owner;
 

@@ -4,11 +4,12 @@ use std::path::Path;
 use anyhow::{Context as _, Result};
 use varve_backend::Engine as _;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_machine::CompatVersion;
+use varve_machine::apply::compat::check_cluster_version;
+use varve_machine::apply::downgrade::Downgrade;
 use varve_mvcc::schema;
-use varve_state::apply::compat::check_cluster_version;
-use varve_state::apply::downgrade::Downgrade;
-use varve_state::directory::layout::{DB, MEMBER, SNAP};
-use varve_state::{Changes, CompatVersion, create};
+use varve_state::layout::{DB, MEMBER, SNAP};
+use varve_state::{Changes, create};
 use varve_vfs::{DynFs, owner};
 
 use super::args::{Restore, one_file};

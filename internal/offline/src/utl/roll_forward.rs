@@ -4,7 +4,7 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use serde_json::json;
 use varve_archive::Target;
-use varve_state::directory::replay::{Error, RollForward};
+use varve_state::replay::{Error, RollForward};
 use varve_vfs::owner;
 
 use self::args::FromWal;

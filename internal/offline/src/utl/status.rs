@@ -7,7 +7,8 @@ use anyhow::{Context as _, Result};
 use bytes::Bytes;
 use prost::Message as _;
 use varve_backend::{Direction, Engine as _, KeyRange, Snapshot};
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::mvccpb::KeyValue;
 use varve_syntax::human_bytes;
 

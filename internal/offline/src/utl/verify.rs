@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail};
-use varve_state::directory::evidence::{Files, Journal, Objection, Pairing, StoredState};
-use varve_state::directory::layout::DataDir;
 use varve_state::directory::locate::locate;
 use varve_state::directory::plan::Plan;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::evidence::{Files, Journal, Objection, Pairing, StoredState};
+use varve_state::layout::DataDir;
+use varve_state::read_only::ReadOnlyFs;
 
 use super::args::Verify;
 use super::exit::bad_arguments;

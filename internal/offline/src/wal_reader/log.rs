@@ -1,7 +1,7 @@
 //! The first pass over a WAL: which entries it has, and where it stops being readable.
 use anyhow::Result;
-use varve_state::directory::read_only::ReadOnlyFs;
-use varve_state::directory::replay::{Log, Segments};
+use varve_state::read_only::ReadOnlyFs;
+use varve_state::replay::{Log, Segments};
 use varve_wal::RecordKind;
 use varve_wal::outline::Outline;
 

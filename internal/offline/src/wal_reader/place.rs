@@ -5,9 +5,9 @@ use anyhow::{Context, Result, bail, ensure};
 use prost::Message as _;
 use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
-use varve_state::directory::layout::{MEMBER, SNAP, WAL};
 use varve_state::directory::locate::{Kind, Located, locate};
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::layout::{MEMBER, SNAP, WAL};
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::{DynFs, RealFs};
 use varve_wal::{ReadOnly, RecordKind, SegmentName, Wal};
 

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Result;
-use varve_state::directory::replay::Segments;
+use varve_state::replay::Segments;
 use varve_wal::outline::End;
 use varve_wal::{ReadOnly, Record, SegmentName, Wal};
 

@@ -8,7 +8,7 @@ use prost::Message as _;
 use serde_json::{Value as Json, json};
 use varve_proto::raftpb::Entry;
 use varve_proto::walpb::Snapshot;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::read_only::ReadOnlyFs;
 use varve_wal::{Record, RecordKind, SegmentName, SegmentSalvage, Wal};
 
 use super::place::{Place, file_name};

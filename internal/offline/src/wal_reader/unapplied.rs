@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use varve_proto::raftpb::Entry;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::read_only::ReadOnlyFs;
 use varve_vfs::OpenOptions;
 use varve_wal::Wal;
 use varve_wal::outline::{Added, Outline};

@@ -9,7 +9,7 @@ use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::EngineKind;
 use varve_machine::StartError;
-use varve_mvcc::hash_snapshot;
+use varve_mvcc::store::hash_snapshot;
 
 use super::leftovers::unusable;
 use super::{Database, copy_with_stamp, exists};

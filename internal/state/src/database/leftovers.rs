@@ -10,7 +10,8 @@ use varve_backend::{Direction, Engine, ErrorKind, KeyRange};
 use varve_backend_btree::Sidecar;
 use varve_machine::EngineKind;
 use varve_machine::StartError;
-use varve_mvcc::{hash_snapshot, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::hash_snapshot;
 use varve_vfs::DynFs;
 
 use super::{Database, consistent_index, exists};

@@ -9,10 +9,10 @@ use std::path::{Path, PathBuf};
 
 use varve_machine::StartError;
 use varve_snap::SnapName;
+use varve_syntax::shell;
 use varve_vfs::RealFs;
 use varve_wal::SegmentName;
 
-use super::shell;
 use crate::database::generations::number as store_number;
 use crate::evidence::Objection;
 use crate::layout::{

@@ -8,6 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use varve_backend::{Engine, MemoryEngine};
+use varve_diagnosis::advice;
 use varve_machine::CompatVersion;
 use varve_machine::EngineKind;
 use varve_machine::StartError;
@@ -16,14 +17,14 @@ use varve_machine::apply::conf_change::{preview, promoted};
 use varve_machine::apply::has_v2_keys_after;
 use varve_machine::apply::reconcile::Records;
 use varve_machine::apply::stored_cluster::Rows;
+use varve_machine::fingerprint::Fingerprint;
 use varve_proto::raftpb::ConfState;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 
-use super::advice;
 use crate::database::{Database, consistent_index};
-use crate::evidence::{Files, Fingerprint, Pairing, applied_term};
+use crate::evidence::{Files, Pairing, applied_term};
 use crate::layout::{DataDir, unusable};
 use crate::stored_log::{is_conf_change, membership_records, open_wal, v2_store};
 use crate::stored_release::{StoredRelease, release_for};

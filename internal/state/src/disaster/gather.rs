@@ -5,7 +5,7 @@ use varve_vfs::{DynFs, parent_dir};
 
 use super::source::Source;
 use super::{Request, is_url};
-use crate::directory::advice::absolute;
+use crate::directory::absolute;
 use crate::evidence::{FIRST_TERM, Journal};
 use crate::layout::DataDir;
 

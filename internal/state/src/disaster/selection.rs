@@ -1,8 +1,9 @@
 //! Passes a survey to `choice`, and turns each stop into a reason with the flags that override it.
+use varve_syntax::shell;
+
 use super::candidate::{Candidate, Method};
 use super::choice::{self, Facts, Relation, Stop};
 use super::{Chosen, Survey, is_url};
-use crate::directory::shell;
 
 impl Survey<'_> {
     /// Returns the reason for the operator if no data can be chosen.

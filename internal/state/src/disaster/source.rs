@@ -13,8 +13,9 @@ use varve_backend::{Backend, Engine, ErrorKind};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::apply::compat::{check_cluster_version, may_serve_v2};
 use varve_machine::apply::downgrade::Downgrade;
+use varve_machine::fingerprint::Fingerprint;
 use varve_machine::{CompatVersion, EngineKind, StartError};
-use varve_mvcc::hash_snapshot;
+use varve_mvcc::store::hash_snapshot;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 use varve_wal::outline::{End, Outline};
@@ -23,14 +24,12 @@ use self::archive::{Archived, Histories};
 use super::provenance::Recovery;
 use super::{Request, is_url};
 use crate::database::{Database, EngineOptions};
-use crate::directory::advice::absolute;
+use crate::directory::absolute;
 use crate::directory::digest::Digest;
 use crate::directory::locate::{Kind, Located, locate};
 use crate::directory::packed::unpack;
 use crate::directory::plan::check_pages;
-use crate::evidence::{
-    Depth, FIRST_TERM, Files, Fingerprint, LogScan, Objection, Overlap, StoredState,
-};
+use crate::evidence::{Depth, FIRST_TERM, Files, LogScan, Objection, Overlap, StoredState};
 use crate::layout::DataDir;
 use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;

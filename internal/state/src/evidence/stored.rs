@@ -10,7 +10,8 @@ use varve_machine::EngineKind;
 use varve_machine::StartError;
 use varve_machine::apply::stored_cluster;
 use varve_machine::fingerprint::Fingerprint;
-use varve_mvcc::{hash_snapshot, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::hash_snapshot;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, OpenOptions};
 

@@ -10,7 +10,7 @@ use varve_machine::StartError;
 use varve_machine::apply::compat::check_cluster_version;
 use varve_machine::apply::conf_change::{learner_count, promoted};
 use varve_machine::apply::downgrade::Downgrade;
-use varve_mvcc::{Store, hash_snapshot};
+use varve_mvcc::store::{Store, hash_snapshot};
 use varve_proto::etcdserverpb::AlarmType;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_v2store::Store as V2Store;

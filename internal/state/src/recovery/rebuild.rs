@@ -70,7 +70,6 @@ impl Rebuild<'_> {
 
     /// Like [`run`](Self::run), and reproduces `members`, the committed membership at `index`. It decides which learners
     /// were accepted, because `--max-learners` may have changed since.
-    #[doc(hidden)]
     pub fn run_to_members(
         &self,
         chain: Option<&mut Chain>,

@@ -7,7 +7,7 @@ use varve_machine::StartError;
 use varve_machine::apply::Applier;
 use varve_machine::apply::conf_change::learner_count;
 use varve_machine::apply::v2_store::has_user_data;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;

@@ -1,6 +1,6 @@
 //! Covers a WAL with replays and matched histories, and checks that a backup belongs to it.
 use bytes::Bytes;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 
 use super::error::Error;
 use super::exact::{Replay, compare_old_rows};

@@ -11,7 +11,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use varve_backend::{Backend, Bucket, Direction, KeyRange};
 use varve_machine::StartError;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::prost::Message as _;
 
 use super::analysis::Analysis;

@@ -1,6 +1,7 @@
 //! Replays entries over a base, and compares the result with the databases that have applied them.
 use varve_backend::{Bucket, Direction, KeyRange, View};
-use varve_mvcc::{RangeOptions, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RangeOptions;
 use varve_proto::raftpb::Entry;
 
 use super::error::Error;

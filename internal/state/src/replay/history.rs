@@ -13,7 +13,7 @@ use varve_machine::apply::entry::{Request, v3_in};
 use varve_machine::apply::v2::request_in;
 use varve_machine::apply::{Alarms, FlatTxn, Level, Op};
 use varve_machine::auth::{AuthStore, Identity};
-use varve_mvcc::{ReadView, Store};
+use varve_mvcc::store::{ReadView, Store};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use varve_proto::raftpb::{Entry, EntryType};

@@ -10,7 +10,7 @@ use varve_machine::apply::entry::{Asked, Request, v3_in};
 use varve_machine::apply::txn::check_put;
 use varve_machine::apply::v2::request_in;
 use varve_machine::apply::{Applied, Applier, Level, Op, OpApplied, conf_change};
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RangeRequest};
 use varve_proto::raftpb::{Entry, EntryType};

@@ -13,7 +13,7 @@ use varve_machine::apply::stored_cluster::{self, Rows};
 use varve_machine::apply::stored_versions::Storage;
 use varve_machine::apply::{Alarms, Applier, ApplierParts, LocalOptions};
 use varve_machine::auth::AuthStore;
-use varve_mvcc::{Publish, Store, StoreOptions};
+use varve_mvcc::store::{Publish, Store, StoreOptions};
 use varve_proto::raftpb::{ConfChangeV2, ConfState, Entry};
 use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
 use varve_v2store::Store as V2Store;

@@ -2,7 +2,7 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 
 use super::error::Error;
 use super::log::{Log, Logged};

@@ -1,5 +1,5 @@
 //! Reconstructs the keys at a past revision.
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 
 use super::analysis::{Inputs, gap_after};
 use super::error::Error;

@@ -3,7 +3,7 @@ use varve_machine::StartError;
 use varve_machine::apply::entry::Request;
 use varve_machine::apply::txn::{self, Reader};
 use varve_machine::apply::{ApplyError, FlatTxn, Op};
-use varve_mvcc::{Comparison, RangeOptions, RangeResult, ReadView};
+use varve_mvcc::store::{Comparison, RangeOptions, RangeResult, ReadView};
 use varve_proto::etcdserverpb::DeleteRangeRequest;
 
 use super::error::Error;

@@ -4,7 +4,8 @@ use std::fmt;
 use bytes::Bytes;
 use varve_backend::{Backend, Batch, Direction, KeyRange, Snapshot, View};
 use varve_machine::apply::compat::minor;
-use varve_mvcc::{Pair, Revision, RowKey, Store, schema};
+use varve_mvcc::store::{RowKey, Store};
+use varve_mvcc::{Pair, Revision, schema};
 
 use super::error::Error;
 use super::offline::open_store;

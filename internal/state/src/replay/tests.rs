@@ -4,7 +4,7 @@ use bytes::Bytes;
 use varve_archive::Target;
 use varve_backend::Engine;
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{

@@ -40,6 +40,5 @@ pub enum LogFormat {
     /// Human-readable, tab-separated columns.
     Console,
     /// Plain text for a terminal. An event with the field `on_terminal = tracing::field::Empty` is printed at any level.
-    #[doc(hidden)]
     Plain,
 }

@@ -327,8 +327,11 @@ fn the_index_is_rebuilt_after_another_program_has_written() {
         BtreeOptions::default(),
     );
     let backend = Backend::open(Arc::new(engine.unwrap()), BackendOptions::default());
-    let store =
-        varve_mvcc::Store::open(backend.unwrap(), varve_mvcc::StoreOptions::default()).unwrap();
+    let store = varve_mvcc::store::Store::open(
+        backend.unwrap(),
+        varve_mvcc::store::StoreOptions::default(),
+    )
+    .unwrap();
     store.write_with(|txn| txn.delete(key(KEYS - 1))).unwrap();
     store
         .write_with(|txn| txn.put(key(0), "old".into(), 0))

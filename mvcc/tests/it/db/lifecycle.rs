@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use varve_backend::MemoryEngine;
 use varve_backend_btree::BtreeEngine;
-use varve_mvcc::{Db, Durability, EngineKind, Error, Store};
+use varve_mvcc::store::Store;
+use varve_mvcc::{Db, Durability, EngineKind, Error};
 
 use super::support::{ENGINES, Fixture, PATH, texts};
 

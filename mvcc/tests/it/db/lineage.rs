@@ -4,7 +4,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Db, EngineKind, Store};
+use varve_mvcc::store::Store;
+use varve_mvcc::{Db, EngineKind};
 use varve_vfs::{Fs as _, OpenOptions, durable};
 
 use super::support::{Fixture, PATH};

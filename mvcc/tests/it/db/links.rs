@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use varve_backend::{Batch, Engine as _};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{Db, Store, schema};
+use varve_mvcc::store::Store;
+use varve_mvcc::{Db, schema};
 use varve_vfs::RealFs;
 
 #[track_caller]

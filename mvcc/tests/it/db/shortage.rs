@@ -111,7 +111,7 @@ fn a_stall_does_not_change_the_hash_of_a_compaction() {
         let engine = Arc::new(FullEngine::default());
         let backend = Backend::open(engine.clone(), BackendOptions::manual()).unwrap();
         backend.tolerate_shortages(Arc::new(|_, _| false));
-        let store = varve_mvcc::Store::open(backend, manual_options()).unwrap();
+        let store = varve_mvcc::store::Store::open(backend, manual_options()).unwrap();
         put(&store, "key", "old");
         compact(&store, put(&store, "key", "new"));
         engine.is_full.store(stalls, Ordering::SeqCst);

@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::Stream as _;
 use varve_backend::MemoryEngine;
-use varve_mvcc::{Db, Durability, ManualClock, Store};
+use varve_mvcc::store::Store;
+use varve_mvcc::{Db, Durability, ManualClock};
 use varve_vfs::CrashRule;
 
 use super::support::{ENGINES, Fixture, batch_of, ready, texts};

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use http::{Method, Request};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
-use varve_raftnode::{PeerClient, PeerTimings, ReceiveError};
+use varve_raftnode::transport::{PeerClient, PeerTimings, ReceiveError};
 
 use super::etcd::{Etcd, ask, free_address, id, releases};
 use super::member::{Member, Options, message};

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use http::{Method, Request, Response};
 use serde_json::Value;
 use tempfile::TempDir;
-use varve_raftnode::{PeerClient, PeerTimings};
+use varve_raftnode::transport::{PeerClient, PeerTimings};
 use varve_testkit::{ClusterPermit, PEER_PORT, Process, loopback_address, member_args};
 
 use super::member::within;

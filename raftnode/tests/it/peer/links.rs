@@ -3,7 +3,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use varve_proto::raftpb::{Message, MessageType};
-use varve_raftnode::{ReceiveError, Transport as _};
+use varve_raftnode::Transport as _;
+use varve_raftnode::transport::ReceiveError;
 
 use super::member::{Member, Options, Report, append, eventually, message, within};
 use super::proxy::{Faults, Proxy};

@@ -14,7 +14,9 @@ use tokio::runtime::Handle;
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinHandle;
 use varve_proto::raftpb::{Entry, Message, MessageType};
-use varve_raftnode::{PeerConfig, PeerHost, PeerListener, PeerTimings, Peers, ReceiveError};
+use varve_raftnode::transport::{
+    PeerConfig, PeerHost, PeerListener, PeerTimings, Peers, ReceiveError,
+};
 use varve_testkit::TIMEOUT;
 use varve_tls::TlsFiles;
 use varve_vfs::RealFs;

@@ -9,7 +9,7 @@ use http::Method;
 use serde_json::Value;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
-use varve_raftnode::{AppendDecoder, AppendEncoder, Frame, MessageDecoder, Output};
+use varve_raftnode::transport::{AppendDecoder, AppendEncoder, Frame, MessageDecoder, Output};
 
 use super::etcd::{Etcd, Release, ask, free_address, put, put_many, releases};
 use super::proxy::{Conversation, Proxy};

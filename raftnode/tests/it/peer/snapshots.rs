@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use varve_proto::raftpb::{ConfState, Message, MessageType, Snapshot, SnapshotMetadata};
-use varve_raftnode::{ReceiveError, StateExport, Transport as _};
+use varve_raftnode::transport::ReceiveError;
+use varve_raftnode::{StateExport, Transport as _};
 
 use super::member::{Member, Options, Report, eventually, message};
 use super::proxy::{Faults, Proxy};

@@ -8,7 +8,8 @@ use rcgen::{
 };
 use tempfile::TempDir;
 use varve_proto::raftpb::MessageType;
-use varve_raftnode::{PeerClient, PeerTimings, Transport as _};
+use varve_raftnode::Transport as _;
+use varve_raftnode::transport::{PeerClient, PeerTimings};
 use varve_testkit::TIMEOUT;
 use varve_tls::TlsFiles;
 

@@ -1,14 +1,13 @@
 //! Transactions that depend on when a key was created.
 
 use bytes::Bytes;
+use varve_machine::apply::{Applied, FlatTxn, TxnApplied, quota};
+use varve_machine::auth::Identity;
+use varve_machine::propose::ValidTxn;
 use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
 use varve_rpc::Status;
-use varve_state::apply::quota;
-use varve_state::apply::{Applied, FlatTxn, TxnApplied};
-use varve_state::auth::Identity;
-use varve_state::propose::ValidTxn;
 
 use crate::admission::prefix_quota;
 use crate::api::kv::unexpected;

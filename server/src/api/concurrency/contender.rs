@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::runtime::Handle;
-use varve_mvcc::{Comparison, KeyField, RangeOptions, SortOrder, SortTarget, prefix_end};
+use varve_machine::apply::{OpApplied, quota};
+use varve_machine::auth::{Access, Identity};
+use varve_mvcc::store::{Comparison, KeyField, RangeOptions, SortOrder, SortTarget, prefix_end};
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
 use varve_rpc::{Code, RpcError, Status};
-use varve_state::apply::{OpApplied, quota};
-use varve_state::auth::{Access, Identity};
 
 use super::commit::{Place, if_unchanged};
 use super::queue::{Queues, Turn};

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_mvcc::{Event, Pair, RangeResult, WatchOptions, prefix_end};
+use varve_machine::auth::Identity;
+use varve_mvcc::store::{RangeResult, prefix_end};
+use varve_mvcc::{Event, Pair, WatchOptions};
 use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
@@ -13,7 +15,6 @@ use varve_proto::v3electionpb::{
     ProclaimResponse, ResignRequest, ResignResponse,
 };
 use varve_rpc::{EncodedMessage, RequestCtx, Status};
-use varve_state::auth::Identity;
 
 use super::commit::{Place, if_unchanged};
 use super::contender::{Contender, prefix, session};

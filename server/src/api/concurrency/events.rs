@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use tokio::sync::Notify;
-use varve_mvcc::{Event, WatchItem, WatchOptions, WatchStream};
+use varve_mvcc::store::{WatchItem, WatchStream};
+use varve_mvcc::{Event, WatchOptions};
 use varve_rpc::{RpcError, Status};
 
 use crate::member::core::Core;

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use varve_machine::apply::Applied;
+use varve_machine::propose::validate;
 use varve_proto::etcdserverpb::DeleteRangeRequest;
 use varve_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use varve_rpc::{EncodedMessage, RequestCtx, Status};
-use varve_state::apply::Applied;
-use varve_state::propose::validate;
 
 use super::contender::{Contender, session};
 use super::queue::Queues;

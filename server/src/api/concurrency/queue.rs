@@ -20,7 +20,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
-use varve_mvcc::{RangeOptions, WatchOptions, WatchStream};
+use varve_mvcc::WatchOptions;
+use varve_mvcc::store::{RangeOptions, WatchStream};
 use varve_rpc::Status;
 
 use super::commit::Place;

@@ -2,12 +2,12 @@
 //!
 //! This only records what is asked for; the leader acts on it (`duties/versions.rs`).
 //! Source: etcd `server/etcdserver/v3_server.go` (Downgrade) and `server/etcdserver/version/version.go`.
+use varve_machine::apply::compat::{Minor, minor, one_below};
+use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use varve_proto::membershippb::DowngradeInfoSetRequest;
 use varve_rpc::{EncodedMessage, RpcError, Status};
-use varve_state::apply::compat::{Minor, minor, one_below};
-use varve_state::auth::Identity;
 
 use crate::api::header;
 use crate::member::core::Core;

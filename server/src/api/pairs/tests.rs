@@ -1,7 +1,7 @@
 use std::sync::Arc as StdArc;
 
 use varve_backend::MemoryEngine;
-use varve_mvcc::{SortOrder, SortTarget, Store};
+use varve_mvcc::store::{SortOrder, SortTarget, Store};
 
 use super::*;
 

@@ -3,7 +3,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, ToSocketAddrs as _, UdpSocket};
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
-use varve_state::directory::layout::FIXTURES;
+use varve_state::layout::FIXTURES;
 use varve_tls::{TlsError, TlsFiles, read_certificates, validate_crl};
 
 use super::configuration::is_unix;

@@ -1,8 +1,8 @@
 //! Settings that would fail at startup or behave differently than in etcd.
 use std::net::UdpSocket;
 
-use varve_state::auth::TokenProvider;
-use varve_state::directory::shell;
+use varve_machine::auth::TokenProvider;
+use varve_syntax::shell;
 
 use super::report::Report;
 use crate::config::{CompatVersion, Config, ConsoleMode, EngineKind, Gate, Scheme, Url, Warning};

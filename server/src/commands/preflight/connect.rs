@@ -1,8 +1,8 @@
 //! HTTP clients with this member's credentials. The certificate checks report files that fail to load.
 use std::time::Duration;
 
-use varve_raftnode::PeerTimings;
 use varve_raftnode::membership::Cluster;
+use varve_raftnode::transport::PeerTimings;
 use varve_tls::TlsFiles;
 
 use crate::config::Config;
@@ -40,7 +40,7 @@ fn with_files(config: &Config, files: Option<&TlsFiles>, is_auto: bool) -> Optio
         skip_server_verification: is_auto,
         ..config.tls_limits.clone()
     });
-    let client = varve_raftnode::PeerClient::new(
+    let client = varve_raftnode::transport::PeerClient::new(
         Some(files.client().ok()?),
         PeerTimings::new(config.election_timeout),
     );

@@ -6,10 +6,10 @@ use std::time::Duration;
 use tracing::field::Field;
 use tracing::{Event, Level, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt as _};
-use varve_state::StartError;
+use varve_machine::StartError;
 use varve_state::database::{Database, EngineOptions};
-use varve_state::directory::evidence::Objection;
-use varve_state::directory::layout::DataDir;
+use varve_state::evidence::Objection;
+use varve_state::layout::DataDir;
 use varve_vfs::RealFs;
 
 use super::releases;

@@ -3,10 +3,10 @@ use std::io::ErrorKind;
 use std::net::TcpListener;
 
 use futures_util::future::join_all;
+use varve_machine::apply::compat::minor;
 use varve_raftnode::membership::{Cluster, Member, member_id};
-use varve_state::apply::compat::minor;
-use varve_state::directory::layout::DataDir;
-use varve_state::directory::refusal::{Evidence, decide};
+use varve_state::layout::DataDir;
+use varve_state::refusal::{Evidence, decide};
 
 use super::configuration::{is_unix, listen_urls};
 use super::connect::{self, TIMEOUT};

@@ -2,8 +2,8 @@
 //!
 //! A peer can be behind too, and its list has no index. So peers may add members to check, but never remove one.
 use futures_util::future::join_all;
+use varve_machine::apply::conf_change::has_listed;
 use varve_raftnode::membership::Cluster;
-use varve_state::apply::conf_change::has_listed;
 
 use super::connect::{self, fetch};
 use super::peers::{Topology, belongs};

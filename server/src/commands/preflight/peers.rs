@@ -2,8 +2,8 @@
 use std::os::unix::fs::MetadataExt as _;
 
 use futures_util::future::join_all;
+use varve_machine::apply::compat::minor;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_state::apply::compat::minor;
 
 use super::connect::{self, TIMEOUT, fetch};
 use super::report::Report;

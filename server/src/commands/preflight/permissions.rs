@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{Access, AtFlags, CWD, accessat, statvfs};
 use rustix::process::geteuid;
-use varve_state::directory::layout::{DataDir, LSM, MEMBER_ENTRIES, REPLACED_LSM};
+use varve_state::layout::{DataDir, LSM, MEMBER_ENTRIES, REPLACED_LSM};
 use varve_vfs::parent_dir;
 use varve_wal::SegmentName;
 

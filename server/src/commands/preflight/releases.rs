@@ -1,7 +1,7 @@
 //! Checks that the cluster's etcd releases apply the log as Varve does.
 use futures_util::future::join_all;
+use varve_machine::apply::compat::{Minor, minor};
 use varve_raftnode::membership::Member;
-use varve_state::apply::compat::{Minor, minor};
 
 use super::connect::TIMEOUT;
 use super::report::Report;

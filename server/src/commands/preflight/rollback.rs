@@ -4,8 +4,7 @@ use varve_settings::declare::Declaration;
 use varve_settings::flags::DECLARATIONS;
 use varve_settings::is_removed;
 use varve_settings::syntax::{Kind, items};
-use varve_state::directory::shell;
-use varve_syntax::{parse_bool, parse_duration, parse_int, parse_uint};
+use varve_syntax::{parse_bool, parse_duration, parse_int, parse_uint, shell};
 
 use super::report::Report;
 use crate::config::{Config, Url};

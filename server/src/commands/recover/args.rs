@@ -6,9 +6,9 @@ use clap::{ArgAction, Command, CommandFactory as _, Parser};
 use varve_archive::{Target, format_time, unix_ms};
 use varve_settings::sources::repeatable;
 use varve_settings::time::PointInTime;
-use varve_state::directory::advice::absolute;
-use varve_state::directory::shell;
+use varve_state::directory::absolute;
 use varve_state::disaster::is_url;
+use varve_syntax::shell;
 
 use crate::config::{Config, Environment};
 

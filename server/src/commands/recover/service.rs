@@ -4,9 +4,9 @@ use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use varve_state::directory::advice::absolute;
-use varve_state::directory::layout::{DataDir, unusable};
-use varve_state::directory::shell;
+use varve_state::directory::absolute;
+use varve_state::layout::{DataDir, unusable};
+use varve_syntax::shell;
 use varve_vfs::{RealFs, durable, is_link_or_mount};
 
 use super::Failure;

@@ -29,7 +29,7 @@
 //! A report that the member was removed stops it, as in etcd. A restore revives removed IDs, so a restored member
 //! ignores that report from another history, unless that history has a quorum, or was restored too and shares no other
 //! member with this one.
-use varve_state::directory::evidence::LogScan;
+use varve_state::evidence::LogScan;
 use varve_state::log_check::Lineage;
 
 use crate::peers::routes::Summary;

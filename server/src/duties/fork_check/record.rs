@@ -1,7 +1,7 @@
 //! The one writer of `member/log-check`.
 use parking_lot::Mutex;
-use varve_state::StartError;
-use varve_state::directory::layout::DataDir;
+use varve_machine::StartError;
+use varve_state::layout::DataDir;
 use varve_state::log_check::Record;
 use varve_vfs::DynFs;
 

@@ -13,12 +13,12 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
+use varve_diagnosis::advice;
+use varve_machine::StartError;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
-use varve_state::StartError;
-use varve_state::directory::advice;
-use varve_state::directory::evidence::{Depth, FIRST_TERM, LogScan, Overlap};
+use varve_state::evidence::{Depth, FIRST_TERM, LogScan, Overlap};
 use varve_state::log_check::Lineage;
 
 use super::lineage::{Exchange, Excluded, Relation, derive};

@@ -1,7 +1,7 @@
 //! Whether the restart of an outvoted member would end in a repair (`docs/adr/0023-recovery.md`).
 //!
 //! The start confirms the donor again. Without one, it would only return to the same data.
-use varve_state::directory::evidence::{Depth, Files, Journal, Origin, Overlap};
+use varve_state::evidence::{Depth, Files, Journal, Origin, Overlap};
 
 use crate::duties::comparison::{Comparison, other_voters};
 use crate::duties::logs;

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
-use varve_mvcc::HashKv;
+use varve_mvcc::store::HashKv;
 use varve_raftnode::membership::Member;
 
 use super::results::{Method, Outcome, Results};

@@ -1,7 +1,7 @@
 //! What follows from the members' versions: pure, so that the simulation decides by the same rules.
 //!
 //! Source: etcd `server/etcdserver/version/monitor.go` (3.6) and `monitorVersions` of 3.5's `server.go`.
-use varve_state::apply::compat::{Minor, one_below};
+use varve_machine::apply::compat::{Minor, one_below};
 
 use crate::config::CompatVersion;
 

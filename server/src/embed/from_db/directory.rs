@@ -1,9 +1,9 @@
 //! Checks the directories before an import, and undoes an import whose member failed to start.
 use std::path::{Path, PathBuf};
 
-use varve_state::StartError;
-use varve_state::directory::evidence::{Depth, Files, LogScan, Origin};
-use varve_state::directory::layout::unusable;
+use varve_machine::StartError;
+use varve_state::evidence::{Depth, Files, LogScan, Origin};
+use varve_state::layout::unusable;
 use varve_vfs::{LockKind, OpenOptions};
 
 /// Fails if the directories have a member's files. Like a start, it ignores other files, such as `lost+found`.

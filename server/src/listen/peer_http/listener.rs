@@ -11,7 +11,7 @@ use tokio::io::{AsyncBufReadExt as _, BufReader};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use varve_raftnode::DirectIo;
+use varve_raftnode::transport::DirectIo;
 use varve_rpc::{ConnOptions, Endpoint, Port, Serving, Stream};
 
 use super::{NoServices, NothingYet, PeerHttp};

@@ -10,12 +10,12 @@ use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
 use serde::de::DeserializeOwned;
 use tokio::sync::oneshot;
+use varve_machine::apply::conf_change::has_listed;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::to_json;
 use varve_raftnode::{PendingExport, StateExport};
 use varve_rpc::{HttpBody, Peer};
-use varve_state::apply::conf_change::has_listed;
 
 use super::caller::{Caller, unproven};
 use super::{PeerHttp, json, read_body, text, wrong_method};

@@ -6,7 +6,7 @@ use http::StatusCode;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::time::Instant;
-use varve_raftnode::PeerFigures;
+use varve_raftnode::transport::PeerFigures;
 use varve_v2store::Time;
 
 use super::answer::Answer;

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use varve_backend::{Backend, BackendOptions, MemoryEngine};
-use varve_mvcc::{ManualClock, Store, StoreOptions};
+use varve_mvcc::ManualClock;
+use varve_mvcc::store::{Store, StoreOptions};
 
 use super::*;
 

@@ -4,13 +4,13 @@ use std::io::Write as _;
 use bytes::Bytes;
 use varve_archive::{format_time, unix_ms};
 use varve_diagnosis::reports::key_text;
+use varve_machine::apply::{FlatTxn, Op};
 use varve_proto::authpb::permission;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::wire::{Field, Fields};
 use varve_rpc::{Method, Status};
-use varve_state::apply::{FlatTxn, Op};
 
 use crate::observe::load::Client;
 

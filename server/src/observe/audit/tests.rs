@@ -4,12 +4,12 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use tokio::time::Instant;
+use varve_machine::apply::FlatTxn;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use varve_proto::prost::Message;
 use varve_proto::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
 use varve_rpc::{Method, Status};
-use varve_state::apply::FlatTxn;
 use varve_telemetry::Registrar;
 
 use super::*;

@@ -4,7 +4,7 @@
 //! that somebody else filled; so these few families are written here, in the format of the text exposition.
 use std::fmt::{self, Write as _};
 
-use varve_raftnode::{HistogramFigures, MemberFigures, PeerFigures};
+use varve_raftnode::transport::{HistogramFigures, MemberFigures, PeerFigures};
 
 /// What is written of one family: name, type, help.
 type Family = (&'static str, &'static str, &'static str);

@@ -25,7 +25,7 @@ pub(crate) struct Sample {
     /// Ids of the members known.
     pub(crate) known_peers: Vec<u64>,
     /// What the peer transport counted.
-    pub(crate) peers: varve_raftnode::PeerFigures,
+    pub(crate) peers: varve_raftnode::transport::PeerFigures,
     /// What is in flight to and from clients.
     pub(crate) clients: BudgetStats,
     pub(crate) rates: Vec<LimitUsage>,

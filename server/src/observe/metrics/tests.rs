@@ -138,7 +138,7 @@ fn the_process_reports_its_memory_and_its_descriptor_limit() {
 #[test]
 fn etcds_dashboard_and_alerts_find_every_series() {
     let m = metrics(&["--metrics=extensive"]);
-    let mut peer = varve_raftnode::MemberFigures::default();
+    let mut peer = varve_raftnode::transport::MemberFigures::default();
     peer.id = 2;
     (peer.sent_bytes, peer.received_bytes) = (1, 1);
     (peer.sent_failures, peer.received_failures) = (1, 1);

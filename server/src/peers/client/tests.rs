@@ -15,8 +15,8 @@ async fn serve(listener: TcpListener, answer: &'static [u8]) -> Vec<u8> {
 }
 
 fn client() -> PeerClient {
-    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
-    PeerClient::new(varve_raftnode::PeerClient::new(None, timings))
+    let timings = varve_raftnode::transport::PeerTimings::new(Duration::from_secs(1));
+    PeerClient::new(varve_raftnode::transport::PeerClient::new(None, timings))
 }
 
 async fn listen() -> (TcpListener, String) {
@@ -61,9 +61,9 @@ async fn nobody_there_a_silent_peer_and_a_broken_answer_are_errors() {
 #[tokio::test]
 async fn the_read_timeout_does_not_shorten_a_request() {
     let (listener, url) = listen().await;
-    let mut timings = varve_raftnode::PeerTimings::new(Duration::from_mins(1));
+    let mut timings = varve_raftnode::transport::PeerTimings::new(Duration::from_mins(1));
     timings.read = Duration::from_millis(1);
-    let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
+    let client = PeerClient::new(varve_raftnode::transport::PeerClient::new(None, timings));
     let respond_late = async {
         tokio::time::sleep(Duration::from_millis(100)).await;
         serve(listener, b"HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n").await
@@ -75,13 +75,16 @@ async fn the_read_timeout_does_not_shorten_a_request() {
 #[tokio::test]
 async fn the_connection_timeout_does_not_limit_the_tls_handshake() {
     let (listener, url) = listen().await;
-    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
+    let timings = varve_raftnode::transport::PeerTimings::new(Duration::from_secs(1));
     let files = varve_tls::TlsFiles {
         skip_server_verification: true,
         ..varve_tls::TlsFiles::default()
     };
     let tls = files.client().unwrap();
-    let client = PeerClient::new(varve_raftnode::PeerClient::new(Some(tls), timings));
+    let client = PeerClient::new(varve_raftnode::transport::PeerClient::new(
+        Some(tls),
+        timings,
+    ));
     let url = url.replace("http:", "https:");
     let mut request = std::pin::pin!(client.get(&url, "/", Duration::from_mins(1)));
     let hello = async {
@@ -102,8 +105,8 @@ async fn the_connection_timeout_does_not_limit_the_tls_handshake() {
 #[tokio::test]
 async fn a_long_request_fails_when_the_peer_freezes() {
     let (listener, url) = listen().await;
-    let timings = varve_raftnode::PeerTimings::new(Duration::from_mins(1));
-    let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
+    let timings = varve_raftnode::transport::PeerTimings::new(Duration::from_mins(1));
+    let client = PeerClient::new(varve_raftnode::transport::PeerClient::new(None, timings));
     let mut request = std::pin::pin!(client.get(&url, "/", Duration::from_mins(11)));
     let received = async {
         let (mut stream, _) = listener.accept().await.unwrap();
@@ -143,8 +146,8 @@ async fn the_largest_timeout_does_not_overflow() {
 async fn a_download_fails_when_the_peer_freezes() {
     for sent in ["", "HTTP/1.1 200 OK\r\nContent-Length: 9\r\n\r\nhalf"] {
         let (listener, url) = listen().await;
-        let timings = varve_raftnode::PeerTimings::new(Duration::from_mins(1));
-        let client = PeerClient::new(varve_raftnode::PeerClient::new(None, timings));
+        let timings = varve_raftnode::transport::PeerTimings::new(Duration::from_mins(1));
+        let client = PeerClient::new(varve_raftnode::transport::PeerClient::new(None, timings));
         let (request, transport) = (Request::new(Bytes::new()), client.transport());
         let mut download = transport.download(&url, request, Duration::from_hours(2));
         let received = async {

@@ -3,8 +3,8 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use varve_archive::{SharedDisk, Space};
-use varve_state::apply::quota::counted_bytes;
-use varve_state::directory::layout::DataDir;
+use varve_machine::apply::quota::counted_bytes;
+use varve_state::layout::DataDir;
 use varve_vfs::{DynFs, File, FileStat, OpenOptions, available_bytes};
 
 use crate::config::Config;

@@ -1,5 +1,6 @@
 //! The member list, as the URLs in `--join` report it.
 use futures_util::future::join_all;
+use varve_machine::StartError;
 use varve_proto::etcdserverpb::{
     self, MemberAddRequest, MemberAddResponse, MemberListRequest, MemberListResponse,
     StatusRequest, StatusResponse,
@@ -7,7 +8,6 @@ use varve_proto::etcdserverpb::{
 use varve_proto::prost::Message;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_rpc::Method;
-use varve_state::StartError;
 
 use crate::config::{Config, EngineKind, InitialCluster, Url};
 use crate::member::remote;

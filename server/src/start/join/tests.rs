@@ -7,8 +7,8 @@ use http::{Request, Response};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
-use varve_raftnode::PeerError;
 use varve_raftnode::membership::member_id;
+use varve_raftnode::transport::PeerError;
 
 use super::*;
 use crate::config::{Environment, Parsed};
@@ -87,8 +87,8 @@ fn config(initial_cluster: &str, state: &str) -> Config {
 }
 
 fn client() -> PeerClient {
-    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
-    PeerClient::new(varve_raftnode::PeerClient::new(None, timings))
+    let timings = varve_raftnode::transport::PeerTimings::new(Duration::from_secs(1));
+    PeerClient::new(varve_raftnode::transport::PeerClient::new(None, timings))
 }
 
 /// The outcome of joining a cluster whose only answering member has this version and this list, with

@@ -1,6 +1,6 @@
 //! Tells a directory without data from one that needs a recovery.
-use varve_state::StartError;
-use varve_state::directory::evidence::Restore;
+use varve_machine::StartError;
+use varve_state::evidence::Restore;
 
 use super::Repair;
 

@@ -2,14 +2,14 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use varve_state::StartError;
+use varve_machine::StartError;
 use varve_state::directory::decision::{Archived, Flags, Progress, Seen, Source};
-use varve_state::directory::evidence::{
+use varve_state::directory::repair::{DiskError, Failure};
+use varve_state::disaster::Provenance;
+use varve_state::evidence::{
     Damage, Db, Depth, Examination, FIRST_TERM, Finding, Log, Origin, Restore, StoredState,
     identify,
 };
-use varve_state::directory::repair::{DiskError, Failure};
-use varve_state::disaster::Provenance;
 
 use super::Repair;
 use crate::peers::routes::{Early, Starting};

@@ -6,12 +6,12 @@
 //! snapshot. Only conf changes after the last readable membership are subject to today's `--max-learners`, as in etcd.
 use std::time::Duration;
 
+use varve_machine::StartError;
 use varve_raftnode::membership::Member;
-use varve_state::StartError;
 use varve_state::directory::decision::{Archived, Peer, Plan, Reason, Source, decide};
-use varve_state::directory::evidence::{Finding, Image, Log, Repaired};
-use varve_state::directory::layout::unusable;
 use varve_state::directory::repair::Failure;
+use varve_state::evidence::{Finding, Image, Log, Repaired};
+use varve_state::layout::unusable;
 
 use super::Repair;
 use super::case::{Case, SourceFailure};

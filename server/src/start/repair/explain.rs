@@ -1,12 +1,12 @@
 //! Puts a plan into words: for the log, for the fatal message and for `varve preflight`.
 use std::time::Duration;
 
-use varve_state::StartError;
+use varve_machine::StartError;
 use varve_state::directory::decision::{
     Circumstances, Evidence, Listing, Match, Peer, Plan, Reason, Source, decide, explain,
 };
-use varve_state::directory::evidence::{Db, Log};
 use varve_state::directory::repair::DiskError;
+use varve_state::evidence::{Db, Log};
 
 use super::Repair;
 use super::case::{Case, SourceFailure};

@@ -3,11 +3,11 @@ use std::io::ErrorKind::NotFound;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use varve_diagnosis::advice;
+use varve_machine::StartError;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_state::StartError;
-use varve_state::directory::advice;
-use varve_state::directory::evidence::{Damage, Depth, Journal, Owner, Repaired, identify};
+use varve_state::evidence::{Damage, Depth, Journal, Owner, Repaired, identify};
 
 use super::Repair;
 use super::case::MAX_ATTEMPTS;

@@ -7,10 +7,10 @@ mod quorum;
 
 use std::collections::BTreeSet;
 
-use varve_state::StartError;
-use varve_state::directory::evidence::{Examination, Objection, StoredState};
-use varve_state::directory::layout::unusable;
-use varve_state::directory::side_file::SideFile;
+use varve_machine::StartError;
+use varve_state::evidence::{Examination, Objection, StoredState};
+use varve_state::layout::unusable;
+use varve_state::side_file::SideFile;
 
 pub(crate) use self::quorum::Asker;
 use self::quorum::Responses;

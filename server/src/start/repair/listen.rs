@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::decision::Match;
-use varve_state::directory::evidence::{Examination, Finding, Log, Restore};
+use varve_state::evidence::{Examination, Finding, Log, Restore};
 
 use super::Repair;
 use super::case::{Case, Listening};

@@ -1,7 +1,7 @@
 //! Prepares the replacement of a database from a peer or from the archive. The old one is not touched.
 use varve_archive::{Archive, Chain, Repository, Target};
-use varve_state::directory::evidence::{Db, Image, Overlap, Pairing, Restore};
 use varve_state::directory::repair::{Base, Failure, difference};
+use varve_state::evidence::{Db, Image, Overlap, Pairing, Restore};
 
 use super::Repair;
 use super::case::Case;

@@ -2,8 +2,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use varve_state::StartError;
-use varve_state::directory::layout::unusable;
+use varve_machine::StartError;
+use varve_state::layout::unusable;
 
 use super::Repair;
 use super::case::{Case, MAX_FAILURES};

@@ -4,8 +4,8 @@ use std::time::Duration;
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::decision::{Evidence, Listing, Match, Peer, Progress, Running, Seen};
-use varve_state::directory::evidence::{Db, Finding, Log, Overlap, Restore};
 use varve_state::directory::repair::Failure;
+use varve_state::evidence::{Db, Finding, Log, Overlap, Restore};
 
 use super::Repair;
 use super::case::Case;

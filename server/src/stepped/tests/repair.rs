@@ -3,11 +3,12 @@ use std::io::Read as _;
 use std::path::Path;
 use std::sync::mpsc;
 
+use varve_machine::fingerprint::Fingerprint;
 use varve_proto::etcdserverpb::{CompactionRequest, PutRequest};
 use varve_proto::raftpb::Snapshot;
 use varve_snap::Snapshotter;
-use varve_state::directory::evidence::{Depth, Files, Fingerprint, Journal, Repaired};
 use varve_state::directory::repair::{Remedy, Source};
+use varve_state::evidence::{Depth, Files, Journal, Repaired};
 use varve_vfs::{CrashRule, Fault, Fs as _, SimFs, durable};
 
 use super::{look, open, settle};

@@ -5,6 +5,7 @@ use std::sync::{Arc, mpsc};
 use bytes::Bytes;
 use fastrand::Rng;
 use varve_backend::{Direction, KeyRange};
+use varve_machine::apply::conf_change::{conf_state, with_limit};
 use varve_mvcc::schema;
 use varve_proto::etcdserverpb::{
     InternalRaftRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest, RequestHeader,
@@ -16,7 +17,6 @@ use varve_proto::raftpb::{
 use varve_raftnode::membership::{Cluster, Member as Peer, cluster_id, to_json};
 use varve_raftnode::{Role, StateExport, Transport};
 use varve_snap::SnapName;
-use varve_state::apply::conf_change::{conf_state, with_limit};
 use varve_vfs::SimFs;
 
 use super::{settings, settle};

@@ -1,12 +1,12 @@
 //! What a member keeps out of its archive: plain text where a key is required, and credentials.
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use varve_machine::auth::{credentials, password};
 use varve_proto::etcdserverpb::auth_client::AuthClient;
 use varve_proto::etcdserverpb::{
     AuthEnableRequest, AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGrantRoleRequest,
     AuthenticateRequest, InternalRaftRequest,
 };
-use varve_state::auth::{credentials, password};
 
 use super::recovery::{json, put_verified, url_of, utl};
 use super::*;

@@ -3,9 +3,10 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
 use serde_json::Value;
-use varve_state::directory::advice::{RUNBOOKS, Remedy, Subject};
-use varve_state::directory::layout::DataDir;
-use varve_state::directory::shell::path as quote;
+use varve_diagnosis::advice::RUNBOOKS;
+use varve_diagnosis::remedy::{Remedy, Subject};
+use varve_state::layout::DataDir;
+use varve_syntax::shell::path as quote;
 
 use self::doctor::{
     check_users, compare_hashes, defragment, free_space, list_alarms, remove_member, show_space,

@@ -55,7 +55,7 @@ fn a_report_has_each_cause_once() {
         source: cause(),
     };
     let raft = || varve_raftnode::Error::Thread(cause());
-    let dial = varve_raftnode::PeerError::Dial {
+    let dial = varve_raftnode::transport::PeerError::Dial {
         url: String::new(),
         source: cause(),
     };

@@ -2,7 +2,7 @@
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt as _;
 
-use varve_state::directory::shell;
+use varve_syntax::shell;
 
 use super::environment::variable;
 use super::global::Global;

@@ -2,7 +2,8 @@
 use std::net::{SocketAddr, TcpListener};
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use varve_server::{Config, Environment, Parsed, Run, Server};
+use varve_server::advanced::{Environment, Parsed, Run};
+use varve_server::{Config, Server};
 use varve_testkit::TIMEOUT;
 use varve_tls::TlsFiles;
 use varve_tls::directory::MEMBER_HOST;

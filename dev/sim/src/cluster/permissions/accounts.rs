@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, KeyRange, View};
-use varve_mvcc::{Store, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::Store;
 use varve_proto::authpb::{Permission, Role, User as StoredUser, permission::Type};
 use varve_proto::etcdserverpb::{InternalRaftRequest, TxnRequest, request_op};
 use varve_proto::prost::Message;

@@ -1,7 +1,8 @@
 //! Carries Raft messages. Like the peer transport, it routes by URL and drops messages from another cluster.
 
 use varve_proto::raftpb::{Message, MessageType};
-use varve_raftnode::{ReceiveError, StateExport};
+use varve_raftnode::StateExport;
+use varve_raftnode::transport::ReceiveError;
 use varve_server::stepped::Member;
 
 use super::{Event, World};

@@ -1,6 +1,6 @@
 //! Which etcd release each server emulates, and what the cluster makes of it.
 
-use varve_server::CompatVersion;
+use varve_server::advanced::CompatVersion;
 use varve_server::stepped::Member;
 
 use super::{World, failure};

@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use varve_server::StartError;
+use varve_server::advanced::CompatVersion;
 use varve_server::stepped::{Exit, Numbers, Process, Simulation};
-use varve_server::{CompatVersion, StartError};
 use varve_vfs::{CrashRule, Fault};
 
 use super::{FAILOVERS, IMAGES, PHASES, REPAIRS, Turn, World, failure};

@@ -1,6 +1,6 @@
 //! The stored rows that each comparison and operation reads. The others need only the index.
 use bytes::Bytes;
-use varve_mvcc::RangeOptions;
+use varve_mvcc::store::RangeOptions;
 use varve_proto::etcdserverpb::compare::CompareTarget;
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
 

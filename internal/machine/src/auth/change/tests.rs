@@ -4,7 +4,7 @@ use std::time::{Duration, Instant};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use varve_backend::{MemoryEngine, View};
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::authpb::UserAddOptions;
 use varve_proto::etcdserverpb::{
     AuthDisableRequest, AuthEnableRequest, AuthRoleAddRequest, AuthRoleDeleteRequest,

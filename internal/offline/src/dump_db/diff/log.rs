@@ -4,7 +4,7 @@ use std::path::Path;
 
 use anyhow::Result;
 use varve_proto::raftpb::Entry;
-use varve_state::directory::replay::{Log, Logged};
+use varve_state::replay::{Log, Logged};
 
 use crate::console::Console;
 use crate::wal_reader::{Place, scan};

@@ -8,8 +8,8 @@ use anyhow::Result;
 use prost::Message as _;
 use serde_json::json;
 use varve_proto::raftpb::{ConfChange, Entry, EntryType};
-use varve_state::directory::read_only::ReadOnlyFs;
-use varve_state::directory::shell;
+use varve_state::read_only::ReadOnlyFs;
+use varve_syntax::shell;
 use varve_wal::Wal;
 
 use super::log::{Indexes, Side};

@@ -78,7 +78,7 @@ impl Member {
         }
         self.engine.commit(&batch).unwrap();
         let tree = self.engine.btree_snapshot();
-        let hash = varve_mvcc::hash_snapshot(&tree).ok();
+        let hash = varve_mvcc::store::hash_snapshot(&tree).ok();
         self.hashes.insert(tree.txid(), hash);
     }
 }
@@ -118,7 +118,7 @@ fn the_copy_is_one_commit_although_no_pass_fits_between_two() {
         assert!(report.is_sound(), "seed {seed}: {report:?}");
         let hashes = &state.lock().0.hashes;
         assert!(hashes.len() > 3, "the member committed during the copy");
-        let hash = varve_mvcc::hash_snapshot(&tree).unwrap();
+        let hash = varve_mvcc::store::hash_snapshot(&tree).unwrap();
         assert_eq!(hashes.get(&tree.txid()), Some(&Some(hash)), "seed {seed}");
     }
 }

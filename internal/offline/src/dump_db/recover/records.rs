@@ -2,13 +2,14 @@
 use bytes::Bytes;
 use prost::Message;
 use varve_backend::Bucket;
-use varve_mvcc::{RowKey, schema};
+use varve_machine::apply::downgrade::Downgrade;
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::authpb::Role;
 use varve_proto::etcdserverpb::AlarmMember;
 use varve_proto::leasepb::Lease;
 use varve_proto::mvccpb::KeyValue;
 use varve_raftnode::membership::Member;
-use varve_state::apply::downgrade::Downgrade;
 
 use crate::dump_db::user::User;
 

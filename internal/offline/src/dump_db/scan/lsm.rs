@@ -5,9 +5,9 @@ use std::time::Instant;
 use anyhow::{Result, anyhow};
 use prost::Message as _;
 use varve_backend_lsm::LsmSalvage;
-use varve_mvcc::RowKey;
+use varve_mvcc::store::RowKey;
 use varve_proto::mvccpb::KeyValue;
-use varve_state::directory::read_only::ReadOnlyFs;
+use varve_state::read_only::ReadOnlyFs;
 
 use crate::console::Console;
 use crate::dump_db::decode::row_text;

@@ -5,7 +5,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use varve_backend::{Bucket, Direction, KeyRange, Result, Snapshot};
 use varve_backend_btree::{LeafValue, PageContent};
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::mvccpb::KeyValue;
 
 use super::{Fault, Severity};

@@ -1,7 +1,7 @@
 use bytes::Bytes;
 use proptest::prelude::*;
 use varve_proto::raftpb::Entry;
-use varve_state::directory::replay::Logged;
+use varve_state::replay::Logged;
 
 use super::*;
 use crate::dump_wal::filter::Filter;

@@ -4,10 +4,11 @@ use std::path::Path;
 
 use prost::Message as _;
 use varve_backend::Bucket;
+use varve_machine::fingerprint::Fingerprint;
 use varve_mvcc::schema;
-use varve_state::directory::evidence::{Depth, Fingerprint, LogScan, Overlap};
-use varve_state::directory::read_only::ReadOnlyFs;
-use varve_state::directory::shell;
+use varve_state::evidence::{Depth, LogScan, Overlap};
+use varve_state::read_only::ReadOnlyFs;
+use varve_syntax::shell;
 
 use super::input::Input;
 use crate::dump_db::recover::{END, Loss, LossKind, Recovered, plural};

@@ -1,11 +1,12 @@
 use varve_backend::{Batch, MemoryEngine};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_mvcc::{hash_snapshot, schema};
+use varve_machine::EngineKind;
+use varve_mvcc::schema;
+use varve_mvcc::store::hash_snapshot;
 use varve_vfs::{CrashRule, Fault, SimFs};
 
 use super::super::{Database, EngineOptions};
 use super::*;
-use crate::EngineKind;
 
 const DIR: &str = "/snap";
 

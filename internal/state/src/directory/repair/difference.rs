@@ -10,7 +10,8 @@ use varve_backend::{Bucket, Direction, Engine as _, KeyRange, Snapshot};
 use varve_backend_btree::BtreeSalvage;
 use varve_machine::EngineKind;
 use varve_machine::StartError;
-use varve_mvcc::{RowKey, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
 use varve_proto::leasepb::Lease;
 use varve_proto::prost::Message as _;
 

@@ -1,13 +1,15 @@
 //! `varveutl repair`: the repairs that rest on an operator's knowledge, because the files do not prove them.
 
+use varve_diagnosis::advice;
+use varve_diagnosis::advice::Advice;
+use varve_diagnosis::remedy::Subject;
 use varve_machine::EngineKind;
 use varve_machine::StartError;
 
 use super::difference::has_more;
 use super::rebuild::{Base, Failure};
 use crate::database::check_received;
-use crate::directory::advice::{self, Advice, Subject};
-use crate::directory::plan;
+use crate::directory::{absolute, plan, subject};
 use crate::evidence::{
     Damage, Db, Depth, Examination, Files, Finding, Image, Journal, Log, Objection, Owner, Pairing,
     StoredState, snapshot_files,
@@ -118,8 +120,8 @@ impl Files {
         // It names no recovery command: one that lacks an archive from the member's variables could choose older data.
         let member = Subject {
             engine: self.engine.map_or_default(|it| it.to_string()),
-            config_file: flags.and_then(|it| it.config_file.as_deref().map(advice::absolute)),
-            ..advice::subject(&self.dir, flags.and_then(|it| it.token.as_deref()))
+            config_file: flags.and_then(|it| it.config_file.as_deref().map(absolute)),
+            ..subject(&self.dir, flags.and_then(|it| it.token.as_deref()))
         };
         advice.for_member(&member)
     }

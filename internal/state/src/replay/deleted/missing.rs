@@ -1,5 +1,5 @@
 //! Deletions of keys that were written before the WAL begins. An older snapshot may have their values.
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_proto::etcdserverpb::DeleteRangeRequest;
 
 use super::super::error::Error;

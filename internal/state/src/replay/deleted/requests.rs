@@ -3,7 +3,7 @@ use bytes::Bytes;
 use varve_backend::{Direction, KeyRange};
 use varve_machine::apply::entry::v3_in;
 use varve_machine::apply::{FlatTxn, Op};
-use varve_mvcc::RangeOptions;
+use varve_mvcc::store::RangeOptions;
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};
 use varve_proto::raftpb::Entry;

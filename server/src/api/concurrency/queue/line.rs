@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use bytes::Bytes;
 use tokio::sync::oneshot;
-use varve_mvcc::{Event, Pair, WatchItem};
+use varve_mvcc::store::WatchItem;
+use varve_mvcc::{Event, Pair};
 
 use crate::api::concurrency::commit::Place;
 

@@ -1,6 +1,6 @@
 use std::path::Path;
 
-use varve_state::directory::layout::DataDir;
+use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};
 use varve_vfs::SimFs;
 use varve_wal::WalOptions;

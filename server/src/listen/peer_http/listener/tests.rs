@@ -19,8 +19,8 @@ async fn bind() -> ([PeerListener; 1], SocketAddr) {
 }
 
 fn client() -> PeerClient {
-    let timings = varve_raftnode::PeerTimings::new(Duration::from_secs(1));
-    PeerClient::new(varve_raftnode::PeerClient::new(None, timings))
+    let timings = varve_raftnode::transport::PeerTimings::new(Duration::from_secs(1));
+    PeerClient::new(varve_raftnode::transport::PeerClient::new(None, timings))
 }
 
 async fn while_answering<T>(

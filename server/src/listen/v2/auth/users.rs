@@ -10,8 +10,8 @@ use http::StatusCode;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::Instant;
+use varve_machine::auth::password;
 use varve_raftnode::membership::to_json;
-use varve_state::auth::password;
 use varve_v2store::{Code, Entry, Error, Event, Request};
 
 use super::error::AuthError;

@@ -6,8 +6,8 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, Request};
 use tokio::runtime::{Builder, Runtime};
-use varve_raftnode::PeerError;
 use varve_raftnode::membership::to_json;
+use varve_raftnode::transport::PeerError;
 use varve_vfs::SimFs;
 
 use super::*;

@@ -1,5 +1,5 @@
 //! A recovery uses the archive only if nothing else has later writes.
-use varve_state::directory::advice::Remedy;
+use varve_diagnosis::remedy::Remedy;
 
 use super::{
     ALL, BTREE, advised, cluster, quote, recover_and_start, restore_flags, run, save_backup, shell,

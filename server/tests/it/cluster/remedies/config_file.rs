@@ -2,7 +2,7 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use varve_state::directory::advice::Remedy;
+use varve_diagnosis::remedy::Remedy;
 
 use super::{
     LSM, advised, cluster, database, quote, recover_and_start, run, wal, with_later_write,

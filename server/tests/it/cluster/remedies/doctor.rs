@@ -1,9 +1,9 @@
 //! The remedies that `varvectl doctor` prints.
 use serde_json::Value;
+use varve_diagnosis::remedy::{Remedy, Subject};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
-use varve_state::directory::advice::{Remedy, Subject};
 
 use super::{BTREE, LSM, NOT_STRICT, cluster, revision, run, shell, wal};
 use crate::cluster::group::{Group, Seat, field, wait_for};

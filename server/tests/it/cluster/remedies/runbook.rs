@@ -1,5 +1,5 @@
 //! The recoveries that need a source besides the member's own files.
-use varve_state::directory::advice::Remedy;
+use varve_diagnosis::remedy::Remedy;
 
 use super::{
     BTREE, advised, cluster, database, recover_and_start, restore_flags, revision, run, wal,

@@ -5,7 +5,7 @@ use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use sha2::{Digest as _, Sha256};
-use varve_state::directory::layout::DataDir;
+use varve_state::layout::DataDir;
 
 use crate::ctl::failure::{Exit, Failure, io_words};
 use crate::ctl::output::tell;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail, ensure};
 use varve_archive::{Archive, Chain, Keys, Repository, Target, unix_ms};
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::trial_restore;
 use varve_vfs::RealFs;

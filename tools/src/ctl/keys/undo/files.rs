@@ -3,9 +3,9 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, anyhow, ensure};
-use varve_mvcc::Store;
+use varve_mvcc::store::Store;
 use varve_state::directory::locate::{Kind, locate};
-use varve_state::directory::replay::Error;
+use varve_state::replay::Error;
 
 use super::input;
 use super::state::{Extractor, Sources, State};

@@ -5,7 +5,7 @@ use prost::Message as _;
 use varve_client::proto::etcdserverpb::RangeRequest;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Client, Code, Error, RangeReader, get, range_prefix};
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 
 use crate::go_text::go_quoted;
 

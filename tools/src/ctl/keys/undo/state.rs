@@ -11,7 +11,7 @@ use varve_client::Client;
 use varve_client::proto::etcdserverpb::RangeRequest;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::undo::{self, Options, Selection, Source, Undo};
-use varve_mvcc::{RangeOptions, Store};
+use varve_mvcc::store::{RangeOptions, Store};
 
 use super::lineage::{self, Lineage};
 use crate::ctl::context::checked;

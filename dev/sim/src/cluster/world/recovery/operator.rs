@@ -1,11 +1,10 @@
 //! What the operator does: the procedures of the guide, and the remedies that end an episode.
 use std::io::Read as _;
 
-use varve_server::rpc::RpcError;
+use varve_rpc::RpcError;
+use varve_server::advanced::{Changes, Identity, InitialCluster, MemberPlace, create};
 use varve_server::stepped::{Member, Request};
-use varve_server::{
-    Changes, EngineKind, Identity, InitialCluster, MemberPlace, StartError, create,
-};
+use varve_server::{EngineKind, StartError};
 use varve_vfs::durable;
 
 use super::damage;

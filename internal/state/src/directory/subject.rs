@@ -1,11 +1,10 @@
 //! Fits the remedies to a member's directories. It looks at the real file system, because that is where the commands run.
 use std::path::{Path, PathBuf};
 
-pub use varve_diagnosis::advice::*;
-pub use varve_diagnosis::remedy::{REVISION_BUMP, Remedy, Subject};
+use varve_diagnosis::remedy::Subject;
+use varve_syntax::shell;
 use varve_vfs::is_link_or_mount;
 
-use super::shell;
 use crate::layout::{DataDir, MEMBER, WAL};
 
 /// The member in `dir`.
