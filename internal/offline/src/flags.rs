@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, Parser};
-pub use varve_settings::{hints, spelling};
+pub use varve_settings::hints;
 
 use crate::go_text::go_quoted;
 use lookup::{CommandPath, is_switch};

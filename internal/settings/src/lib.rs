@@ -1,6 +1,6 @@
 //! Declares each setting of a member once, and reads it from a flag, a variable or a configuration file.
 //!
-//! **This crate is internal to Varve.** `varve-server` validates the settings, and re-exports the types below.
+//! **This crate is internal to Varve.** `varve-server` validates the settings.
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "only the other Varve crates use these items")]
 

@@ -4,7 +4,8 @@
 //! overrides. This module does not depend on those rules. It collects every request from the raw input, and compares it
 //! with the final settings. A redundant request is therefore harmless. Only a flag that applies can overrule one.
 
-mod asked;
+mod contents;
+mod effect;
 mod names;
 pub mod requests;
 mod values;
@@ -17,7 +18,8 @@ use crate::declare::Declaration;
 use crate::error::ConfigError;
 pub use crate::error::refusal;
 use crate::flags::{Flags, declaration};
-use crate::request::{Request, Source, Subject};
+pub use crate::request::{Protection, Side};
+use crate::request::{Request, Source, Subject, has_tls_url};
 use crate::syntax::{Kind, items};
 
 /// Fails on the first request that is not in effect. Call it after the shorthands are expanded.
@@ -28,18 +30,39 @@ pub fn check(flags: &Flags) -> Result<(), ConfigError> {
     dropped.map_or(Ok(()), |request| Err(explain(request, flags)))
 }
 
-/// The variables that ask for a protection, each with its flag's name and its value, for a command that reads none.
-pub fn asked_by(variables: &[(String, String)]) -> Vec<(String, &'static str, String)> {
-    let requests = requests::of_variables(variables).into_iter();
-    requests
-        .filter(|request| !request.is_blank())
-        .filter_map(|request| match (request.source, request.subject) {
-            (Source::Variable(variable), Subject::Setting(name)) => {
-                Some((variable, name, request.value.as_str().to_owned()))
+/// A variable that asks a command without variables for a protection.
+#[derive(Debug)]
+pub struct Ignored {
+    pub variable: String,
+    pub protection: Protection,
+    /// Whether only the words of its name or the contents of its value say so.
+    pub is_inferred: bool,
+}
+
+/// The protections that `variables` ask for, and that `flags` do not provide.
+pub fn ignored(variables: &[(String, String)], flags: &Flags) -> Vec<Ignored> {
+    let ignored = |request: Request| {
+        let value = request.value.as_str();
+        let protection = match request.subject {
+            Subject::Setting("listen-client-urls") if has_tls_url(value) => {
+                Protection::Tls(Side::Clients)
             }
-            _ => None,
+            Subject::Setting("certs-dir") => Protection::Authentication(Side::Clients),
+            Subject::Setting("tls-min-version") if value.ends_with('3') => Protection::Tls13,
+            Subject::Contents(_) if values::is_used(flags, value) => return None,
+            subject => subject.protection()?,
+        };
+        let Source::Variable(variable) = request.source else {
+            return None;
+        };
+        (!protection.is_in_effect(flags)).then_some(Ignored {
+            variable,
+            protection,
+            is_inferred: matches!(request.subject, Subject::Implied(_) | Subject::Contents(_)),
         })
-        .collect()
+    };
+    let requests = requests::of_variables(variables).into_iter();
+    requests.filter_map(ignored).collect()
 }
 
 /// Any error about a missing file would print the key.
@@ -85,67 +108,66 @@ impl Flags {
 }
 
 fn is_in_effect(request: &Request, flags: &Flags) -> bool {
-    let name = match request.subject {
-        Subject::Setting(name) => name,
-        Subject::Unknown => return false,
-        Subject::UnknownOfArchive => return !flags.is_on("archive"),
-    };
-    let (asked, applied) = (
-        request.value.as_str(),
-        flags.applied.get(name).unwrap_or_default(),
-    );
-    let side = if name.starts_with("peer-") {
-        "peer-"
-    } else {
-        ""
-    };
-    let side_has = |name: &str| flags.is_on(&format!("{side}{name}"));
-    let has_tls = ["cert-file", "auto-tls", "peer-cert-file", "peer-auto-tls"]
-        .into_iter()
-        .any(|name| flags.is_on(name));
-    let is_tls_13 = flags.applied.get("tls-min-version") == Some("TLS1.3");
-    let is_secure = |urls: &str| urls.contains("https:") || urls.contains("unixs:");
-    let is_limited = |hosts: &str| !hosts.is_empty() && items(hosts).all(|host| host != "*");
-    let is_scripts = matches!(request.source, Source::Variable(_)) && !request.is_exact();
-    let is_switch = parse_bool(asked).is_ok()
-        || ["enabled", "on", "yes"].contains(&&*asked.to_ascii_lowercase());
-    let setting = declaration(name);
+    let is_variable = matches!(request.source, Source::Variable(_));
+    match request.subject {
+        Subject::Blank(_) | Subject::Unknown => false,
+        Subject::Setting(name) => has_setting(flags, name, request),
+        // Scripts have similar names for other copies of the same files.
+        Subject::Misspelled(name) => match Protection::of_setting(name) {
+            Some(protection) if name.ends_with("-file") => protection.is_in_effect(flags),
+            Some(protection) if name == "certs-dir" && is_variable => {
+                protection.is_in_effect(flags)
+            }
+            _ => has_setting(flags, name, request),
+        },
+        Subject::Implied(protection) => protection.is_in_effect(flags),
+        Subject::Contents(protection) => {
+            protection.is_in_effect(flags) || values::is_used(flags, request.value.as_str().trim())
+        }
+    }
+}
+
+/// Whether the setting `name` has the requested value, or other settings do as much.
+fn has_setting(flags: &Flags, name: &str, request: &Request) -> bool {
+    let asked = request.value.as_str();
+    let is_provided = || Protection::of_setting(name).is_some_and(|it| it.is_in_effect(flags));
     let has_value = || values::satisfies(flags, name, request);
-    match name.strip_prefix(side).unwrap_or(name) {
-        _ if request.is_blank() => false,
-        // Installers have similar names for the key that encrypts Kubernetes' Secrets.
-        "archive-key-file" if !request.is_exact() && !flags.is_on("archive") => true,
-        "auto-tls" => flags.is_on(name) || side_has("cert-file"),
-        // A switch such as `ETCD_TLS=true` names no certificate.
-        "cert-file" if is_switch => flags.is_on(name) || side_has("auto-tls"),
-        // A CA alone requires certificates. Only a client's switch does more: it makes common names users.
-        "client-cert-auth" if !side.is_empty() => flags.is_on(name) || side_has("trusted-ca-file"),
-        "cert-file" | "key-file" | "client-cert-auth" => flags.is_on(name),
-        // Start scripts use this name for the directory of the files that they pass with etcd's flags.
-        "certs-dir" if is_scripts && flags.is_on("cert-file") => true,
+    let is_limited = items(asked).all(|host| host != "*");
+    let is_default =
+        |setting: &Declaration| !setting.is_varve_only && setting.default == Some(asked);
+    match name {
+        "auto-tls" | "peer-auto-tls" | "peer-client-cert-auth" => {
+            flags.is_on(name) || is_provided()
+        }
+        // A CA does not replace the clients' switch, which also makes common names users.
+        "cert-file" | "key-file" | "peer-cert-file" | "peer-key-file" | "client-cert-auth" => {
+            flags.is_on(name)
+        }
         "certs-dir" if !flags.is_on(name) => {
             let covers_peers =
                 flags.is_on("peer-trusted-ca-file") || !flags.is_on("listen-peer-urls");
             flags.is_on("trusted-ca-file") && covers_peers
         }
-        "cipher-suites" => has_value() || is_tls_13 || !has_tls,
-        "tls-min-version" => !asked.ends_with('3') || is_tls_13 || !has_tls,
+        "cipher-suites" => has_value() || Protection::Tls13.is_in_effect(flags),
+        "tls-min-version" => !asked.ends_with('3') || Protection::Tls13.is_in_effect(flags),
         "config-file" => flags.from_file,
         "discovery-cacert" | "discovery-cert" => has_value() || !flags.is_on("discovery-endpoints"),
-        "host-whitelist" => !is_limited(asked) || has_value(),
-        "listen-client-urls" | "listen-peer-urls" => !is_secure(asked) || is_secure(applied),
+        "host-whitelist" => !is_limited || has_value(),
+        "listen-client-urls" | "listen-peer-urls" => {
+            !has_tls_url(asked) || flags.applied.get(name).is_some_and(has_tls_url)
+        }
         // Templates for etcd repeat its defaults.
-        _ if setting.is_some_and(|it| !it.is_varve_only && it.default == Some(asked)) => true,
-        _ => has_value(),
+        _ => declaration(name).is_some_and(is_default) || has_value(),
     }
 }
 
 fn explain(request: &Request, flags: &Flags) -> ConfigError {
-    let setting = match request.subject {
-        Subject::Setting(name) => declaration(name),
-        Subject::Unknown | Subject::UnknownOfArchive => None,
+    let name = match request.subject {
+        Subject::Setting(name) | Subject::Blank(name) | Subject::Misspelled(name) => Some(name),
+        Subject::Implied(it) | Subject::Contents(it) => it.settings().first().copied(),
+        Subject::Unknown => None,
     };
-    let (cause, enforce) = match setting {
+    let (cause, enforce) = match name.and_then(declaration) {
         Some(setting) => diagnose(&request.source, setting, flags),
         None => (
             "no setting has that name",

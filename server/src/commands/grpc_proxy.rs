@@ -30,10 +30,8 @@ pub(crate) fn run(args: &[OsString]) -> ExitCode {
         Ok(args) => args,
         Err(code) => return code,
     };
-    let checked = start
-        .check()
-        .and_then(|()| start.check_variables(&Environment::of_process().variables));
-    let listening = match checked.and_then(|()| start.listening()) {
+    let variables = Environment::of_process().variables;
+    let listening = match start.check().and_then(|()| start.listening(&variables)) {
         Ok(config) => config,
         Err(why) => return launch::fail(&why),
     };

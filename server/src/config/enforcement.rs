@@ -13,6 +13,7 @@ use varve_syntax::Url;
 use super::tls::Listening;
 
 const CERTS_DIR: &str = "certs-dir";
+const DIAL_CERT: &str = "client-cert-file";
 
 /// The names of the settings for clients or for peers.
 struct Side {
@@ -167,6 +168,20 @@ pub(super) fn check(
     PEERS.check_authentication(flags, &peers, warnings)?;
     CLIENTS.check_encryption(flags, &clients)?;
     PEERS.check_encryption(flags, &peers)?;
+    // Its name suggests the certificate that clients see, but a member only dials with it.
+    if is_given(flags, DIAL_CERT) && !clients.needs_certificate() {
+        let enforce = format!(
+            "set {} and listen on an https URL",
+            flags.spell(CLIENTS.cert)
+        );
+        let cause = "it is not the certificate for serving clients";
+        return Err(refusal(
+            &flags.spell(DIAL_CERT),
+            cause,
+            &enforce,
+            "remove it",
+        ));
+    }
     let is_used = clients.needs_certificate() || peers.needs_certificate();
     if flags.is_on(CERTS_DIR) && !is_used {
         return Err(CLIENTS.without_listener(flags, &clients, CERTS_DIR, "remove it"));

@@ -2,6 +2,7 @@
 mod combinations;
 mod listeners;
 mod sources;
+mod unknown_names;
 
 use std::net::Ipv4Addr;
 use std::path::Path;

@@ -122,6 +122,11 @@ impl Certificate {
         &self.subject.text
     }
 
+    /// Whether it is a CA's certificate.
+    pub fn is_ca(&self) -> bool {
+        self.extensions.is_ca || !self.is_v3 && self.subject.der == self.issuer.der
+    }
+
     /// The subject's common name (CN), unless empty. If there are several, the last one counts, as in etcd.
     pub fn common_name(&self) -> Option<&str> {
         self.subject

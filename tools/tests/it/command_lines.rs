@@ -173,7 +173,14 @@ fn a_misspelled_tls_variable_does_not_select_plaintext() {
             "export ETCDCTL_TRUSTED_CA_FILE=ca; ctl put k v || echo refused",
             "refused\n",
         ),
-        ("export VARVECTL_CA_SERVICE_HOST=a; ctl put k v", "OK\n"),
+        (
+            "export ETCDCTL_USE_SSL=yes; ctl put k v || echo refused",
+            "refused\n",
+        ),
+        (
+            "export VARVECTL_CA_SERVICE_HOST=10.0.0.1 ETCDCTL_USE_SSL=no; ctl put k v",
+            "OK\n",
+        ),
         (
             "export ETCDCTL_CA_FILE=ca; ctl put k v --insecure-transport",
             "OK\n",

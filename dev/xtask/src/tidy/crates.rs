@@ -132,6 +132,7 @@ const EDGES: [(&str, Option<&[&str]>); 38] = [
             "proto",
             "raftnode",
             "rpc",
+            "settings",
             "snap",
             "state",
             "syntax",

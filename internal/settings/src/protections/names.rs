@@ -1,33 +1,15 @@
-//! Finds the setting that an unknown variable or key is meant for.
+//! Finds the setting that a variable or a key names, exactly or with a typo.
 
 use std::sync::LazyLock;
 
-use super::words;
+use crate::argv::variable_of;
 use crate::declare::Declaration;
-use crate::flags::{DECLARATIONS, declaration};
+use crate::flags::DECLARATIONS;
+use crate::request::Side;
 use crate::spelling::{letters, typos};
 
 const CLIENT_BLOCK: &str = "clienttransportsecurity";
 const PEER_BLOCK: &str = "peertransportsecurity";
-
-/// Names from etcd before 3.4, and abbreviations. They are too close to other programs' names to allow for typos.
-const OTHER_NAMES: &[(&str, &str)] = &[
-    ("archivekey", "archive-key-file"),
-    ("archiveurl", "archive"),
-    ("cafile", "trusted-ca-file"),
-    ("certauth", "client-cert-auth"),
-    ("clientauth", "client-cert-auth"),
-    ("clientautotls", "auto-tls"),
-    ("clientcafile", "trusted-ca-file"),
-    ("clienttrustedcafile", "trusted-ca-file"),
-    ("crlfile", "client-crl-file"),
-    ("peercafile", "peer-trusted-ca-file"),
-    ("peercertauth", "peer-client-cert-auth"),
-    ("peerclientauth", "peer-client-cert-auth"),
-    ("peerclientcrlfile", "peer-crl-file"),
-    ("peertrustedca", "peer-trusted-ca-file"),
-    ("trustedca", "trusted-ca-file"),
-];
 
 /// Every flag and key. A typo in the name of a harmless setting must not be taken for a similar protection.
 static SPELLINGS: LazyLock<Vec<(String, &Declaration)>> = LazyLock::new(|| {
@@ -50,12 +32,6 @@ fn normalize(name: &str) -> String {
         .replace(PEER_BLOCK, "peer")
 }
 
-/// The setting that `name` is meant for. Words come before typos, because `PEER_CA_CERT_FILE` is not `PEER_CERT_FILE`.
-pub(super) fn closest(name: &str, is_for_peers: bool) -> Option<&'static Declaration> {
-    let by_words = words::meaning(name, is_for_peers).and_then(declaration);
-    by_words.or_else(|| by_spelling(name, is_for_peers))
-}
-
 /// Removes the `ETCD_` or `VARVE_` of a variable, even if it has a typo.
 pub(super) fn strip_prefix(name: &str) -> Option<&str> {
     let (prefix, rest) = name.split_once(['_', '-'])?;
@@ -64,16 +40,13 @@ pub(super) fn strip_prefix(name: &str) -> Option<&str> {
 }
 
 /// The setting whose name is closest to `name`, unless none is close.
-fn by_spelling(name: &str, is_for_peers: bool) -> Option<&'static Declaration> {
-    let mut name = normalize(name);
-    if is_for_peers
+pub(super) fn closest(name: &str, side: Side) -> Option<&'static Declaration> {
+    let name = normalize(name);
+    if side == Side::Peers
         && !name.starts_with("peer")
-        && let Some(setting) = by_spelling(&format!("peer{name}"), false)
+        && let Some(setting) = closest(&format!("peer{name}"), Side::Clients)
     {
         return Some(setting);
-    }
-    if let Some((_, flag)) = OTHER_NAMES.iter().find(|(other, _)| *other == name) {
-        name = normalize(flag);
     }
     let close = SPELLINGS
         .iter()
@@ -102,5 +75,14 @@ pub(super) fn of_key(path: &str) -> Option<&'static Declaration> {
     DECLARATIONS.iter().find(|setting| {
         let mut keys = setting.key.iter().chain(&setting.alias_key);
         keys.any(|key| key.eq_ignore_ascii_case(path))
+    })
+}
+
+/// The setting that has exactly this variable.
+pub(super) fn of_variable(name: &str) -> Option<&'static Declaration> {
+    let settings = DECLARATIONS.iter();
+    settings.filter(|setting| setting.has_flag).find(|setting| {
+        let mut flags = std::iter::once(&setting.name).chain(&setting.alias);
+        flags.any(|flag| variable_of(flag) == name)
     })
 }

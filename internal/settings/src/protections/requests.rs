@@ -1,11 +1,15 @@
 //! Collects the requests for protections from the raw flags, variables and keys.
+//!
+//! A setting's own name asks for that setting's value. Any other name is examined in three independent ways: by its
+//! spelling, by its words and by the contents of its value. Whatever one of them finds must be in effect.
 
 use std::collections::BTreeMap;
 
-use super::{names, words};
+use super::words::Words;
+use super::{contents, names};
 use crate::flags::declaration;
-use crate::request::{Request, Source, Subject};
-use crate::spelling::letters;
+use crate::request::{Protection, Request, Side, Source, Subject, is_off, is_protection};
+use crate::syntax::items;
 use crate::variables;
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
@@ -14,27 +18,34 @@ pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
         .iter()
         .filter_map(|arg| arg.strip_prefix("--")?.split_once('='));
     let request = |(name, value): (&str, &str)| {
-        let subject = Subject::Setting(&declaration(name)?.name);
-        Request::new(Source::Flag(name.to_owned()), subject, value)
+        let subject = of_setting(&declaration(name)?.name, value)?;
+        Some(Request::new(Source::Flag(name.to_owned()), subject, value))
     };
     let last: BTreeMap<_, _> = pairs.collect();
     last.into_iter().filter_map(request).collect()
 }
 
 pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
-    let request = |(name, value): &(String, String)| {
-        let rest = names::strip_prefix(name)?;
-        // Kubernetes defines these for a Service named etcd-archive.
-        let is_service_link = rest.contains("_PORT") || rest.contains("_SERVICE_");
-        let subject = match names::closest(rest, false) {
-            Some(setting) if variables::is_for_script(&setting.name, value) => return None,
-            Some(setting) => Subject::Setting(&setting.name),
-            None if rest.starts_with("ARCHIVE_") && !is_service_link => Subject::UnknownOfArchive,
-            None => Subject::Setting(words::general_meaning(rest, false)?),
+    let mut requests = Vec::new();
+    for (name, value) in variables {
+        let Some(rest) = names::strip_prefix(name) else {
+            continue;
         };
-        Request::new(Source::Variable(name.clone()), subject, value)
-    };
-    variables.iter().filter_map(request).collect()
+        let subjects = match names::of_variable(name) {
+            Some(setting) if variables::is_for_script(&setting.name, value) => continue,
+            Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
+            None if is_service_link(rest, value) => continue,
+            None => of_unknown(rest, Side::Clients, value),
+        };
+        let request = |subject| Request::new(Source::Variable(name.clone()), subject, value);
+        requests.extend(subjects.into_iter().map(request));
+    }
+    let is_installers =
+        |(name, value): &(String, String)| name.starts_with("ETCD_ARCHIVE") && is_download(value);
+    if variables.iter().any(is_installers) {
+        requests.retain(|request| !matches!(request.subject, Subject::Unknown));
+    }
+    requests
 }
 
 /// `keys` has each value of a file in order, with the dotted path of its key.
@@ -42,32 +53,103 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
     let mut requests = Vec::new();
     let mut follows_peer_block = false;
     for (path, value) in keys {
-        let mut add = |subject| {
-            requests.extend(Request::new(Source::Key(path.clone()), subject, value));
-        };
-        let (blocks, key) = path.rsplit_once('.').unwrap_or(("", path));
-        let key = names::strip_prefix(key).unwrap_or(key);
-        let is_for_peers = blocks.split('.').any(names::is_peer_block);
         let exact = names::of_key(path);
-        match exact.or_else(|| names::closest(key, is_for_peers)) {
-            Some(setting) => add(Subject::Setting(&setting.name)),
-            None if names::is_tls_block(blocks) || letters(path).starts_with("archive") => {
-                add(Subject::Unknown);
-            }
-            None => {
-                if let Some(name) = words::general_meaning(key, is_for_peers) {
-                    add(Subject::Setting(name));
-                }
-            }
-        }
+        let mut subjects = match exact {
+            Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
+            None => of_unknown_key(path, value),
+        };
         // A key that has lost its indentation may belong to either side.
-        if follows_peer_block && blocks.is_empty() && exact.is_none() {
-            if let Some(setting) = names::closest(key, true) {
-                add(Subject::Setting(&setting.name));
-            }
+        if follows_peer_block && exact.is_none() && !path.contains('.') {
+            subjects.extend(of_unknown(path, Side::Peers, value));
         } else {
             follows_peer_block = names::is_peer_block(path) && names::is_tls_block(path);
         }
+        let request = |subject| Request::new(Source::Key(path.clone()), subject, value);
+        requests.extend(subjects.into_iter().map(request));
     }
     requests
+}
+
+/// Whether a variable that a client does not know asks for TLS. `name` is without its prefix.
+pub fn asks_for_tls(name: &str, value: &str) -> bool {
+    let is_tls = |subject: &Subject| {
+        let protection = subject.protection();
+        matches!(
+            protection,
+            Some(Protection::Tls(_) | Protection::Authentication(_))
+        )
+    };
+    !is_service_link(name, value) && of_unknown(name, Side::Clients, value).iter().any(is_tls)
+}
+
+/// The request of a setting's own name.
+fn of_setting(name: &'static str, value: &str) -> Option<Subject> {
+    let is_empty = items(value).next().is_none();
+    // A failed substitution leaves a setting empty. Templates for etcd leave its settings empty on purpose.
+    if is_empty && is_protection(name) && declaration(name)?.is_varve_only {
+        return Some(Subject::Blank(name));
+    }
+    (is_protection(name) && !is_off(value)).then_some(Subject::Setting(name))
+}
+
+fn of_unknown_key(path: &str, value: &str) -> Vec<Subject> {
+    let (blocks, key) = path.rsplit_once('.').unwrap_or(("", path));
+    let key = names::strip_prefix(key).unwrap_or(key);
+    let side = if blocks.split('.').any(names::is_peer_block) {
+        Side::Peers
+    } else {
+        Side::Clients
+    };
+    let mut subjects = of_unknown(key, side, value);
+    // No other program keeps its settings in a member's TLS or archive block.
+    let is_ours = names::is_tls_block(blocks) || Words::of(blocks).has("*archiv*");
+    // etcd 3.3 had `ca-file`, which old templates repeat.
+    let is_known = key == "ca-file" || names::closest(key, side).is_some();
+    if is_ours && !is_off(value) && !is_known {
+        subjects.push(Subject::Unknown);
+    }
+    if !blocks.is_empty() && !is_ours && !is_off(value) {
+        let of_path = Words::of(path).protections(side).into_iter();
+        subjects.extend(of_path.map(Subject::Implied));
+    }
+    subjects
+}
+
+/// The requests of a name that is not a setting's. `side` applies unless the name has one.
+fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
+    let words = Words::of(name);
+    let side = side.max(words.side());
+    let closest = names::closest(name, side).map(|setting| setting.name.as_str());
+    if items(value).next().is_none()
+        || closest.is_some_and(|name| variables::is_for_script(name, value))
+    {
+        return Vec::new();
+    }
+    let misspelled = closest.filter(|name| is_protection(name) && !is_off(value));
+    let mut subjects = Vec::from_iter(misspelled.map(Subject::Misspelled));
+    let is_on = is_off(value) == words.is_negated();
+    if is_on {
+        subjects.extend(words.protections(side).into_iter().map(Subject::Implied));
+    }
+    let file_name = value.rsplit('/').next().unwrap_or(value);
+    let side = side.max(Words::of(file_name).side());
+    subjects.extend(contents::protection(value.trim(), side).map(Subject::Contents));
+    if is_on && closest.is_none() && words.has("*archiv*") && !is_download(value) {
+        subjects.push(Subject::Unknown);
+    }
+    subjects
+}
+
+/// Installation scripts call etcd's tarball its archive. Varve's archive has no such URL.
+fn is_download(value: &str) -> bool {
+    variables::is_for_script("archive", value)
+        || value.starts_with("http://")
+        || value.starts_with("https://")
+}
+
+/// Whether Kubernetes has defined the variable for a Service whose name starts with `etcd-`.
+fn is_service_link(name: &str, value: &str) -> bool {
+    let is_address = value.parse::<std::net::IpAddr>().is_ok() || value.parse::<u16>().is_ok();
+    let is_protocol = matches!(value.split("://").next(), Some("tcp" | "udp" | "sctp"));
+    Words::of(name).has("port service") && (is_address || is_protocol)
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use crate::flags::{Flags, declaration};
-use crate::request::{Request, Source};
+use crate::request::{Request, Source, Subject};
 use crate::syntax::items;
 
 /// Whether the setting `name` has the requested value, or a stricter one.
@@ -18,9 +18,7 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
         .or(setting.default)
         .unwrap_or_default();
     if matches!(setting.value_name, "FILE" | "DIR" | "PATH" | "URL") {
-        // Scripts have similar names for other copies of the same files.
-        let is_hint = !request.is_exact() && !flags.implied.contains(name);
-        return flags.is_on(name) && (is_hint || is_same_location(asked, applied));
+        return flags.is_on(name) && is_same_location(asked, applied);
     }
     let mut wanted = Flags::default();
     let is_valid = wanted.set(name, asked).is_ok();
@@ -29,7 +27,10 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
         "join" | "serve-as-learner" => flags.is_on(name),
         // A repeated key adds to the list.
         "prefix-quota" | "user-rate-limit"
-            if matches!(request.source, Source::Key(_)) && request.is_exact() =>
+            if matches!(
+                (&request.source, request.subject),
+                (Source::Key(_), Subject::Setting(_))
+            ) =>
         {
             flags.is_on(name)
         }
@@ -51,6 +52,13 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
         // The rest are lists of what is allowed.
         _ => flags.is_on(name) && is_subset(applied, asked),
     }
+}
+
+/// Whether any setting names the file or directory at `path`.
+pub(super) fn is_used(flags: &Flags, path: &str) -> bool {
+    let values = flags.applied.iter().map(|(_, value)| value);
+    let mut paths = values.flat_map(|value| value.split([',', '=']));
+    paths.any(|used| is_same_location(used, path))
 }
 
 fn is_same_location(a: &str, b: &str) -> bool {

@@ -1,115 +1,106 @@
-//! Recognizes a protection from the words of a name that is not close to any setting's.
+//! The protections that an unknown name speaks of.
 //!
-//! Every word must be one that such a name could have. That excludes the variables of Kubernetes' service links, which
-//! have `PORT` or `SERVICE`, and those of scripts, such as `ETCD_CA_KEY` and `ETCD_ROOT_PASSWORD`.
+//! One telling word is enough, so an unexpected word beside it cannot hide a request.
 
-/// Words that do not change which protection is meant.
-const FILLERS: &str = "bundle cert certificate certificates certs client clients crt dir directory enable enabled file \
-    files folder list path peer peers pem pki require required root server ssl tls trust trusted use";
+use crate::request::{Protection, Side};
 
-/// The flag for clients, the flag for peers, and the words that select them. A name needs a word from each group.
-const MEANINGS: &[(&str, &str, &[&str])] = &[
-    (
-        "trusted-ca-file",
-        "peer-trusted-ca-file",
-        &["ca cas cacert cacerts cafile cabundle"],
-    ),
-    (
-        "client-crl-file",
-        "peer-crl-file",
-        &["crl crls crlfile revocation revoked"],
-    ),
-    (
-        "client-cert-auth",
-        "peer-client-cert-auth",
-        &["mtls mutual"],
-    ),
-    (
-        "client-cert-auth",
-        "peer-client-cert-auth",
-        &[
-            "auth authenticate authentication require required verification verify",
-            "cert certificate certificates certs client clients peer peers",
-        ],
-    ),
-    (
-        "client-cert-allowed-cn",
-        "peer-cert-allowed-cn",
-        &["allow allowed", "cn cns common name names"],
-    ),
-    (
-        "client-cert-allowed-hostname",
-        "peer-cert-allowed-hostname",
-        &[
-            "allow allowed",
-            "host hostname hostnames hosts name names san sans",
-            "cert certificate client hostname hostnames peer",
-        ],
-    ),
-    (
-        "archive-key-file",
-        "archive-key-file",
-        &["age archive encrypt encryption", "key keyfile keys"],
-    ),
-    (
-        "serve-as-learner",
-        "serve-as-learner",
-        &["as is learner serve", "learner"],
-    ),
-];
+/// The words of a name, in lower case.
+pub(super) struct Words(Vec<String>);
 
-/// The flag that `name` describes.
-pub(super) fn meaning(name: &str, is_for_peers: bool) -> Option<&'static str> {
-    let words = split(name);
-    let is_in = |group: &str, word: &str| group.split(' ').any(|known| known == word);
-    let has = |group: &str| words.iter().any(|word| is_in(group, word));
-    let (client, peer, _) = MEANINGS.iter().find(|(_, _, groups)| {
-        let is_known =
-            |word: &String| is_in(FILLERS, word) || groups.iter().any(|group| is_in(group, word));
-        groups.iter().all(|group| has(group)) && words.iter().all(is_known)
-    })?;
-    Some(if is_for_peers || has("peer peers") {
-        peer
-    } else {
-        client
-    })
-}
-
-/// The flag for a name that only speaks of certificates or TLS. Such words also occur in the names of harmless settings,
-/// so this is the last resort.
-pub(super) fn general_meaning(name: &str, is_for_peers: bool) -> Option<&'static str> {
-    let words = split(name);
-    let is_in = |group: &str, word: &str| group.split(' ').any(|known| known == word);
-    let has = |group: &str| words.iter().any(|word| is_in(group, word));
-    let is_about_tls =
-        has("cert certfile certificate certificates certs crt https pem pki ssl tls")
-            && (words.iter()).all(|word| {
-                is_in(FILLERS, word) || is_in("auto certfile https key keyfile mode", word)
-            });
-    let is_for_peers = is_for_peers || has("peer peers");
-    is_about_tls.then(|| match (has("root trust trusted"), is_for_peers) {
-        (true, true) => "peer-trusted-ca-file",
-        (true, false) => "trusted-ca-file",
-        (false, true) => "peer-cert-file",
-        (false, false) if has("certificates certs dir directory folder pki") => "certs-dir",
-        (false, false) => "cert-file",
-    })
-}
-
-/// Splits at separators and at the humps of camel case, and converts to lower case.
-fn split(name: &str) -> Vec<String> {
-    let mut spaced = String::new();
-    let mut follows_lower_case = false;
-    for letter in name.chars() {
-        if follows_lower_case && letter.is_ascii_uppercase() {
-            spaced.push(' ');
+impl Words {
+    /// Splits at separators and at the humps of camel case.
+    pub(super) fn of(name: &str) -> Self {
+        let mut spaced = String::new();
+        let mut follows_lower_case = false;
+        for letter in name.chars() {
+            if follows_lower_case && letter.is_ascii_uppercase() {
+                spaced.push(' ');
+            }
+            follows_lower_case = letter.is_ascii_lowercase();
+            spaced.push(letter.to_ascii_lowercase());
         }
-        follows_lower_case = letter.is_ascii_lowercase();
-        spaced.push(letter.to_ascii_lowercase());
+        let words = spaced.split(|letter: char| !letter.is_ascii_alphanumeric());
+        Self(words.map(str::to_owned).collect())
     }
-    let words = spaced.split(|letter: char| !letter.is_ascii_alphanumeric());
-    words
-        .filter(|word| !word.is_empty())
-        .map(str::to_owned)
-        .collect()
+
+    /// Whether a word matches one of the space-separated `patterns`. A `*` at either end stands for any letters.
+    pub(super) fn has(&self, patterns: &str) -> bool {
+        let matches = |pattern: &str, word: &str| {
+            let stem = pattern.trim_matches('*');
+            match (pattern.starts_with('*'), pattern.ends_with('*')) {
+                (true, true) => word.contains(stem),
+                (true, false) => word.ends_with(stem),
+                (false, true) => word.starts_with(stem),
+                (false, false) => word == stem,
+            }
+        };
+        let mut patterns = patterns.split(' ');
+        patterns.any(|pattern| self.0.iter().any(|word| matches(pattern, word)))
+    }
+
+    pub(super) fn side(&self) -> Side {
+        if self.has("*peer* raft") {
+            Side::Peers
+        } else {
+            Side::Clients
+        }
+    }
+
+    /// Whether the name says that a true value turns something off.
+    pub(super) fn is_negated(&self) -> bool {
+        self.has("disable* no none without")
+    }
+
+    /// The protections that these words ask for on `side`, the most specific first.
+    pub(super) fn protections(&self, side: Side) -> Vec<Protection> {
+        // Neither value of such a switch asks for more than the defaults.
+        if self.has("insecure skip") || self.is_negated() && self.has("*verif*") {
+            return Vec::new();
+        }
+        let is_tls = self.has("*tls* ssl* *ssl *cert* *crt* x509* https pki pem secure security");
+        let is_caller = is_tls || self.has("*client* *peer*");
+        let is_key = self.has("*key*");
+        let is_login = self.has("pass* user* token*");
+        let is_allowed = self.has("*allow* permit* restrict* whitelist*");
+        let is_encrypted = self.has("*crypt*") && !self.has("bcrypt*");
+        let rules = [
+            (self.has("*crl* revo*"), Protection::Revocation(side)),
+            (
+                self.has("cn cns commonname*")
+                    || is_allowed && self.has("*cn *cns *name *names san sans subject* host hosts")
+                    || is_allowed && self.has("clients peers"),
+                Protection::AllowedNames(side),
+            ),
+            (
+                // A CA's private key is for the script that issues certificates.
+                self.has("*ca cas *cacert* *cacrt *cafile* cabundle capath")
+                    && !is_key
+                    && !self.has("replica")
+                    || self.has("trust* mtls* mutual*")
+                    || self.has("*auth* *verif* *requir*") && is_caller && !is_login,
+                Protection::Authentication(side),
+            ),
+            (self.has("cipher*"), Protection::CipherSuites),
+            (is_tls || is_encrypted && is_caller, Protection::Tls(side)),
+            (
+                is_encrypted && !is_caller || is_key && self.has("age *archiv* backup*"),
+                Protection::ArchiveEncryption,
+            ),
+            (self.has("*audit*"), Protection::AuditLog),
+            (
+                self.has("*learner") && !self.has("max*"),
+                Protection::Learner,
+            ),
+            (
+                self.has("ratelimit*")
+                    || self.has("rate") && self.has("limit* user*")
+                    || self.has("quota*") && self.has("prefix*"),
+                Protection::Limits,
+            ),
+        ];
+        let rules = rules.into_iter();
+        rules
+            .filter_map(|(applies, it)| applies.then_some(it))
+            .collect()
+    }
 }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use varve_client::{Client, Config as ClientConfig, mask_endpoints};
 use varve_proxy::grpc::Options;
 use varve_proxy::tcp::discovered;
-use varve_settings::protections::{asked_by, refusal};
+use varve_settings::flags::Flags;
+use varve_settings::protections::{self, Protection, Side, refusal};
 use varve_syntax::{parse_bool, parse_duration, parse_int, split_host_port};
 use varve_tls::TlsFiles;
 
@@ -207,54 +208,38 @@ impl Start {
     }
 
     /// The proxy reads no variables. Fails if one asks for a protection of clients that the flags do not provide.
-    pub(super) fn check_variables(&self, variables: &[(String, String)]) -> Result<(), String> {
-        let has_cert = !self.cert_file.is_empty();
-        let has_tls = has_cert || self.auto_tls;
-        for (variable, name, value) in asked_by(variables) {
-            // A script's own name may be meant for the connection to the members, or only for some certificate.
-            let is_guess =
-                variable != format!("ETCD_{}", name.to_ascii_uppercase().replace('-', "_"));
-            let dials_tls = !self.cacert.is_empty() || !self.cert.is_empty();
-            if is_guess && (dials_tls || has_tls && matches!(name, "cert-file" | "certs-dir")) {
-                continue;
-            }
-            let (is_provided, enforce) = match name {
-                "listen-client-urls" => (
-                    has_tls || !value.contains("https:"),
-                    "pass --cert-file and --key-file",
-                ),
-                "auto-tls" => (has_tls, "pass --auto-tls"),
-                "cert-file" | "key-file" => (has_cert, "pass --cert-file and --key-file"),
-                "trusted-ca-file" | "client-cert-auth" | "certs-dir" => (
-                    !self.trusted_ca_file.is_empty(),
-                    "pass --trusted-ca-file, --cert-file and --key-file",
-                ),
-                "client-crl-file" => (!self.client_crl_file.is_empty(), "pass --client-crl-file"),
-                "client-cert-allowed-cn" | "client-cert-allowed-hostname" => {
-                    (false, "connect the clients to the members instead")
+    fn check_variables(
+        &self,
+        variables: &[(String, String)],
+        args: &[String],
+    ) -> Result<(), String> {
+        let flags = Flags::read(args).map_err(|error| error.to_string())?;
+        // A script's own names may be meant for the connection to the members.
+        let dials_tls = !self.cacert.is_empty() || !self.cert.is_empty();
+        for ignored in protections::ignored(variables, &flags) {
+            let enforce = match ignored.protection {
+                _ if ignored.is_inferred && dials_tls => continue,
+                Protection::Tls(Side::Clients) => "pass --cert-file and --key-file",
+                Protection::Authentication(Side::Clients) => {
+                    "pass --trusted-ca-file, --cert-file and --key-file"
                 }
-                "cipher-suites" => (
-                    !has_tls
-                        || !self.listen_cipher_suites.is_empty()
-                        || self.tls_min_version == "TLS1.3",
-                    "pass --listen-cipher-suites",
-                ),
-                "tls-min-version" => (
-                    !has_tls || !value.ends_with('3') || self.tls_min_version == "TLS1.3",
-                    "pass --tls-min-version",
-                ),
+                Protection::Revocation(Side::Clients) => "pass --client-crl-file",
+                Protection::AllowedNames(Side::Clients) => {
+                    "connect the clients to the members instead"
+                }
+                Protection::CipherSuites => "pass --listen-cipher-suites",
+                Protection::Tls13 => "pass --tls-min-version",
                 _ => continue,
             };
-            if !is_provided {
-                let cause = "grpc-proxy reads no variables";
-                return Err(refusal(&variable, cause, enforce, "unset the variable").to_string());
-            }
+            let cause = "grpc-proxy reads no variables";
+            let waive = "unset the variable";
+            return Err(refusal(&ignored.variable, cause, enforce, waive).to_string());
         }
         Ok(())
     }
 
     /// The listeners as those of a server with these flags, so that both read and check them alike.
-    pub(super) fn listening(&self) -> Result<Config, String> {
+    pub(super) fn listening(&self, variables: &[(String, String)]) -> Result<Config, String> {
         let is_secure = self.auto_tls || !self.cert_file.is_empty() || !self.key_file.is_empty();
         if !is_secure
             && matches!(
@@ -278,17 +263,7 @@ impl Start {
             format!("--data-dir={}", self.data_dir),
             format!("--auto-tls={}", self.auto_tls),
         ];
-        let metrics = match self.metrics_addr.split_once("://") {
-            Some((scheme, rest)) => {
-                // etcd ignores the path, and serves HTTP for `tcp`.
-                let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
-                let scheme = if scheme == "tcp" { "http" } else { scheme };
-                format!("{scheme}://{}", bindable(address)?)
-            }
-            None => String::new(),
-        };
         for (flag, value) in [
-            ("listen-metrics-urls", &metrics),
             ("cert-file", &self.cert_file),
             ("key-file", &self.key_file),
             ("trusted-ca-file", &self.trusted_ca_file),
@@ -305,6 +280,16 @@ impl Start {
             if !value.is_empty() {
                 args.push(format!("--{flag}={value}"));
             }
+        }
+        self.check_variables(variables, &args)?;
+        if let Some((scheme, rest)) = self.metrics_addr.split_once("://") {
+            // etcd ignores the path, and serves HTTP for `tcp`.
+            let address = rest.split(['/', '?', '#']).next().unwrap_or_default();
+            let scheme = if scheme == "tcp" { "http" } else { scheme };
+            args.push(format!(
+                "--listen-metrics-urls={scheme}://{}",
+                bindable(address)?
+            ));
         }
         match Config::parse(&args, &Environment::default()) {
             Ok(Parsed::Run(run)) => Ok(run.config),

@@ -312,16 +312,13 @@ fn a_protection_is_recognized_by_its_words() {
         ("CLIENT_CERT_AUTH", "client-cert-auth in the block client"),
         (
             "CLIENT_CERT_AUTHENTICATION",
-            "client-cert-auth in the block client",
+            "trusted-ca-file in the block client",
         ),
         (
             "PEER_CLIENT_CERT_ALLOWED_CN",
             "allowed-cn in the block peer",
         ),
-        (
-            "CLIENT_ALLOWED_HOSTNAME",
-            "allowed-hostname in the block client",
-        ),
+        ("CLIENT_ALLOWED_HOSTNAME", "allowed-cn in the block client"),
         ("PEER_CRL", "--peer-crl-file"),
         ("ENCRYPTION_KEY_FILE", "archive-key-file"),
         ("LEARNER", "serve-as-learner"),
@@ -333,7 +330,7 @@ fn a_protection_is_recognized_by_its_words() {
     }
     accepted(
         "ETCD_CLIENT_SERVICE_HOST=a ETCD_CLIENT_PORT_2379_TCP=tcp://a:1 ETCD_CA_PORT=1 ETCD_LEARNER_SERVICE_PORT=1 \
-         ETCD_CLIENT_AUTH_PORT_1_TCP_ADDR=a ETCD_CA_KEY=k ETCD_ENABLE_AUTH=yes ETCD_ROOT_PASSWORD=x \
+         ETCD_CLIENT_AUTH_PORT_1_TCP_ADDR=10.0.0.1 ETCD_CA_KEY=k ETCD_ENABLE_AUTH=yes ETCD_ROOT_PASSWORD=x \
          ETCD_ENCRYPTION_KEY=k ETCD_DAEMON_USER=etcd ETCD_CONF_FILE=f ETCD_ON_K8S=yes ETCDCTL_CACERT=ca",
         TLS,
     );
@@ -359,8 +356,8 @@ fn a_name_for_a_certificate_or_a_directory_is_refused_unless_that_protection_is_
         ("SERVER_CERT_FILE", "ETCD_CERT_FILE"),
         ("CERT", "ETCD_CERT_FILE"),
         ("PEER_TLS_CERT", "ETCD_PEER_CERT_FILE"),
-        ("CERTS_PATH", "ETCD_CERTS_DIR"),
-        ("TLS_DIR", "ETCD_CERTS_DIR"),
+        ("CERTS_PATH", "ETCD_CERT_FILE"),
+        ("TLS_DIR", "ETCD_CERT_FILE"),
         ("TRUSTED_CA_DIR", "ETCD_TRUSTED_CA_FILE"),
         ("TRUSTED_CERTS", "ETCD_TRUSTED_CA_FILE"),
     ] {

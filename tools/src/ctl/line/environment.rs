@@ -1,11 +1,12 @@
 //! `ETCDCTL_` variables: each stands for the global flag of its name.
 use clap::ArgAction;
+use varve_settings::protections::requests::asks_for_tls;
+use varve_settings::spelling::{letters, typos};
 
 use super::parse::{complaint, message};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::tell;
 use crate::flags::Invocation;
-use crate::flags::spelling::{letters, typos};
 
 const PREFIX: &str = "ETCDCTL_";
 /// Sets nothing, but is an easy mistake.
@@ -53,7 +54,7 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
                 tell(format_args!(
                     "Warning: unrecognized environment variable {name}"
                 ))?;
-                unknown.push(name);
+                unknown.push((name, value));
             }
             continue;
         };
@@ -88,43 +89,22 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
     }
     unknown
         .iter()
-        .try_for_each(|name| reject_misspelled_tls(name))
+        .try_for_each(|(name, value)| reject_unused_tls(name, &value.to_string_lossy()))
 }
 
-fn reject_misspelled_tls(name: &str) -> Result<(), Failure> {
+fn reject_unused_tls(name: &str, value: &str) -> Result<(), Failure> {
     let rest = name
         .trim_start_matches(PREFIX)
         .trim_start_matches(WRONG_PREFIX);
-    let typed = letters(rest);
-    // etcdctl's v2 commands had the names CA_FILE and CERT_FILE.
-    let typed = typed
-        .replace("cafile", "cacert")
-        .replace("certfile", "cert");
-    let meant = TLS_FLAGS
-        .into_iter()
-        .find(|flag| typos(&typed, &letters(flag)).is_some())
-        .or_else(|| tls_flag_by_words(rest));
-    meant.map_or(Ok(()), |flag| {
-        let text = format!(
-            "{name} would have no effect on TLS; rename it to {}, or unset it",
-            variable(flag)
-        );
-        Err(Failure::new(Exit::Error, text))
-    })
-}
-
-/// The flag that a name such as `TRUSTED_CA_FILE` describes.
-fn tls_flag_by_words(name: &str) -> Option<&'static str> {
-    let has = |words: &[&str]| name.split('_').any(|word| words.contains(&word));
-    let has_cert = has(&["CERT", "CERTS", "CERTIFICATE", "CRT"]);
-    // Kubernetes defines variables with these words for every Service.
-    if has(&["PORT", "SERVICE"]) {
-        None
-    } else if has(&["CA", "CACERT", "CAFILE"]) {
-        Some("cacert")
-    } else if has(&["DIR", "DIRECTORY"]) && (has_cert || has(&["PKI", "SSL", "TLS"])) {
-        Some("certs-dir")
-    } else {
-        has_cert.then_some("cert")
-    }
+    let mut flags = TLS_FLAGS.into_iter();
+    let advice = match flags.find(|flag| typos(&letters(rest), &letters(flag)).is_some()) {
+        Some(flag) => format!("rename it to {}", variable(flag)),
+        None if asks_for_tls(rest, value) => {
+            let [ca, cert, dir, _] = TLS_FLAGS.map(variable);
+            format!("use {ca}, {cert} or {dir} instead")
+        }
+        None => return Ok(()),
+    };
+    let text = format!("{name} would have no effect on TLS; {advice}, or unset it");
+    Err(Failure::new(Exit::Error, text))
 }

@@ -13,7 +13,7 @@ fn start(args: &[&str]) -> Start {
 fn the_defaults_are_etcds() {
     let start = start(&[]);
     start.check().unwrap();
-    let listening = start.listening().unwrap();
+    let listening = start.listening(&[]).unwrap();
     assert_eq!(
         listening.listen_client_urls[0].to_string(),
         "http://127.0.0.1:23790"
@@ -45,13 +45,13 @@ fn flags_that_belong_together_are_checked() {
         &["--listen-addr=x"],
         &["--cert-file=a"],
     ] {
-        start(args).listening().unwrap_err();
+        start(args).listening(&[]).unwrap_err();
     }
 }
 
 #[test]
 fn listeners_take_names_sockets_and_tls() {
-    let url = |args: &[&str]| start(args).listening().unwrap().listen_client_urls[0].to_string();
+    let url = |args: &[&str]| start(args).listening(&[]).unwrap().listen_client_urls[0].to_string();
     assert_eq!(url(&["--listen-addr=:5"]), "http://0.0.0.0:5");
     assert_eq!(
         url(&["--listen-addr=localhost:5", "--auto-tls"]),
@@ -67,7 +67,7 @@ fn the_metrics_address_may_have_a_path_or_the_tcp_scheme() {
         "http://127.0.0.1:5/metrics",
         "tcp://127.0.0.1:5",
     ] {
-        let listening = start(&["--metrics-addr", url]).listening().unwrap();
+        let listening = start(&["--metrics-addr", url]).listening(&[]).unwrap();
         let urls = listening.listen_metrics_urls;
         assert_eq!(urls[0].to_string(), "http://127.0.0.1:5");
     }
