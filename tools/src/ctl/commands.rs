@@ -77,14 +77,12 @@ pub(crate) enum Command {
     History(History),
     /// Restore a key or prefix to an earlier revision or time, or from a backup.
     Undo(Undo),
-    /// Put back keys that `etcd-dump-wal --deleted` has recovered.
-    ///
-    /// Skips keys that exist again, unconfirmed values, and keys whose lease is gone, unless a flag
-    /// includes them. The command can be repeated, and `undo --from FILE` previews it.
-    Undelete(Import),
     /// Write the keys of one revision as JSON lines.
     Export(Export),
-    /// Write the keys of an exported file to the cluster.
+    /// Write the keys of an export, or the deleted keys that `etcd-dump-wal` has recovered.
+    ///
+    /// Skips keys that have another value, unconfirmed values, and keys whose lease is gone, unless a
+    /// flag includes them. The command can be repeated, and `undo --from FILE` previews it.
     Import(Import),
     /// Compact the key history up to a revision.
     Compaction(Compaction),
@@ -198,10 +196,7 @@ impl Command {
             Self::Check(check) => check.run(context).await,
             Self::History(history) => history.run(context).await.map_err(Failure::explained),
             Self::Undo(undo) => undo.run(context).await.map_err(Failure::explained),
-            Self::Undelete(import) => Box::pin(import.run(context, "undelete"))
-                .await
-                .map_err(Failure::explained),
-            Self::Import(import) => Box::pin(import.run(context, "import"))
+            Self::Import(import) => Box::pin(import.run(context))
                 .await
                 .map_err(Failure::explained),
             Self::Export(export) => export.run(context).await.map_err(Failure::explained),

@@ -1,4 +1,4 @@
-//! `etcd-dump-wal --outcomes` and `--deleted`, `varvectl undelete`, and `varveutl restore --snapshot`.
+//! `etcd-dump-wal --outcomes` and `--deleted`, `varvectl import`, and `varveutl restore --snapshot`.
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::process::Command;
@@ -119,11 +119,11 @@ fn deleted_keys_are_put_back() {
     assert!(lines.iter().all(|line| line["confirmed"] == true));
     lines[3]["confirmed"] = false.into();
     let file = scratch.path().join("deleted.jsonl");
-    let undelete = |lines: &[Json], flags: &[&str]| {
+    let import = |lines: &[Json], flags: &[&str]| {
         let lines: Vec<_> = lines.iter().map(Json::to_string).collect();
         std::fs::write(&file, lines.join("\n")).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_varvectl"));
-        command.args(["--endpoints", &server.endpoint(), "undelete"]);
+        command.args(["--endpoints", &server.endpoint(), "import"]);
         command.args([DIAL_TIMEOUT, COMMAND_TIMEOUT]);
         let output = command.args(flags).arg(&file).output().unwrap();
         let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -131,19 +131,21 @@ fn deleted_keys_are_put_back() {
         assert_eq!(output.status.success(), is_complete, "{text}");
         text
     };
-    let invalid = undelete(&[lines[4].clone(), "text".into()], &[]);
+    let invalid = import(&[lines[4].clone(), "text".into()], &[]);
     assert!(
         invalid.contains("record 2 is not JSON") && get(binary).is_none(),
         "{invalid}"
     );
 
     let old = |lease| Some((binary.to_vec(), lease));
-    assert!(undelete(&[], &[]).contains("lists no keys"));
-    assert!(undelete(&lines, &[]).contains("Restored 2 of 5 keys\n"));
+    assert!(import(&[], &[]).contains("lists no keys"));
+    let text = import(&lines, &[]);
+    assert!(text.contains("restored \"k/held\"\n"), "{text}");
+    assert!(text.contains("Restored 2 of 5 keys\n"), "{text}");
     assert_eq!([get(binary), get(b"k/held")], [old(0), old(-1)]);
     assert_eq!(get(b"k/again"), Some((b"new".to_vec(), 0)));
     let all = ["--overwrite", "--unconfirmed", "--detach-expired-leases"];
-    assert!(undelete(&lines, &all).ends_with("Restored 5 of 5 keys\n"));
+    assert!(import(&lines, &all).ends_with("Restored 5 of 5 keys\n"));
     for key in [&b"k/again"[..], b"k/gone", long.as_bytes()] {
         assert_eq!(get(key), old(0));
     }

@@ -81,7 +81,7 @@ pub struct Cli {
     #[arg(long, group = "replay", conflicts_with_all = ["raw", "stat", "verify"])]
     pub(super) outcomes: bool,
 
-    /// Print the last value of each deleted key, as JSON lines for `varvectl undelete`. --start-index
+    /// Print the last value of each deleted key, as JSON lines for `varvectl import`. --start-index
     /// and --end-index select the deletions, and --start-index also the values from before it
     #[arg(long, group = "replay", conflicts_with_all = ["raw", "stat", "verify", "stream_decoder",
         "members", "entry_type", "request_type"])]

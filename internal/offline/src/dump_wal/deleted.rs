@@ -1,4 +1,4 @@
-//! `--deleted`: the values of deleted keys, as the JSON lines that `varvectl undelete` reads.
+//! `--deleted`: the values of deleted keys, as the JSON lines that `varvectl import` reads.
 use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result};

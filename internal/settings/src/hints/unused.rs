@@ -14,7 +14,7 @@ pub const UNUSED: &[(&str, &str, &str, &str)] = &[
     ("varvectl", "snapshot restore", "timeout", ""),
     ("varvectl", "compaction|defrag|snapshot save|snapshot restore|check|make-mirror|auth enable|auth disable|console|\
         version|completion|options", "write-out hex", ""),
-    ("varvectl", "doctor|top|load|space|slow|watchers|undo|undelete|import|export|snapshot status", "hex", ""),
+    ("varvectl", "doctor|top|load|space|slow|watchers|undo|import|export|snapshot status", "hex", ""),
     ("varvectl", "", "password", "without --user"),
     ("varvectl", "", "user password", "with --auth-jwt-token"),
     ("varvectl", "", "cert-name", "with --cert"),

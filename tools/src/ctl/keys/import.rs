@@ -1,4 +1,4 @@
-//! `import` and `undelete`: apply a file of keys, as `undo --from FILE --apply` does.
+//! `import`: applies a file of keys, as `undo --from FILE --apply` does.
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
@@ -14,8 +14,9 @@ use crate::console::Progress;
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::output::{Format, say};
-use crate::flags::hints::guesses;
 use crate::go_text::go_quoted;
+
+const COMMAND: &str = "import";
 
 #[derive(Debug, Args)]
 pub(crate) struct Import {
@@ -37,9 +38,9 @@ pub(crate) struct Import {
 }
 
 impl Import {
-    /// `undelete` lists each key, and `import` shows a progress bar instead.
-    pub(crate) async fn run(self, context: &Context, command: &str) -> Result<(), Failure> {
-        context.form.require(command, &[Format::Simple])?;
+    /// Lists each key of a file of deletions, and shows a progress bar for any other file.
+    pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
+        context.form.require(COMMAND, &[Format::Simple])?;
         let rules = Rules {
             prefix: b"",
             keeps: &|_| true,
@@ -51,23 +52,9 @@ impl Import {
             &self.file,
             &self.temp_dir.unwrap_or_else(std::env::temp_dir),
             &rules,
-        )
-        .map_err(|mut failure| {
-            // `undelete KEY` is a natural guess.
-            if command == "undelete"
-                && self.file.as_os_str() != "-"
-                && !self.file.is_file()
-                && let (Some(message), Some(hint)) = (&mut failure.message, guesses::hint(command))
-            {
-                message.extend([
-                    "\nundelete reads a file of deleted keys.\n",
-                    hint.trim_end(),
-                ]);
-            }
-            failure
-        })?;
+        )?;
         let purpose = if lines.has_deletions {
-            Purpose::Undelete
+            Purpose::Deletions
         } else {
             Purpose::Copy
         };
@@ -78,12 +65,12 @@ impl Import {
         }
         lines.check_objects(self.write.controllers_stopped)?;
         let (mut total, mut restored) = (lines.skipped.len(), 0);
-        let mut progress = (command == "import").then(|| Progress::on_terminal(lines.value_bytes));
+        let mut progress = (!lines.has_deletions).then(|| Progress::on_terminal(lines.value_bytes));
         let (client, object_revision) = (context.client()?, lines.object_revision);
         // A short lease must outlast the import.
         let _renewals = grant_leases(&client, &lines.ttls).await?;
         let (keys, source) = lines.into_source();
-        let explain = |error| explain(error, command, options, &client);
+        let explain = |error| explain(error, COMMAND, options, &client);
         let mut undo = Undo::start(&client, keys.clone(), source(), options)
             .await
             .map_err(explain)?;
@@ -137,14 +124,14 @@ impl Import {
             ));
         }
         let cause = match total - restored {
-            _ if !vanished.is_empty() => return Err(vanished_failure(vanished.len(), command)),
+            _ if !vanished.is_empty() => return Err(vanished_failure(vanished.len(), COMMAND)),
             _ if total == 0 => "the input lists no keys".to_owned(),
             0 => return Ok(()),
             skipped => format!("skipped {skipped} of {total} keys"),
         };
         Err(Failure::new(
             Exit::Error,
-            format!("failed to {command}: {cause}"),
+            format!("failed to import: {cause}"),
         ))
     }
 }

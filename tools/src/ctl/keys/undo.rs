@@ -88,7 +88,7 @@ async fn execute(
     };
     let (keys, skipped) = (&sources.keys, sources.skipped.len());
     let purpose = if sources.has_deletions {
-        Purpose::Undelete
+        Purpose::Deletions
     } else if args.from.is_some() && args.filter.kubernetes_namespace.is_none() {
         Purpose::Copy
     } else {

@@ -17,7 +17,6 @@ pub(crate) const GROUPS: [(&str, &[&str]); 5] = [
             "watch",
             "history",
             "undo",
-            "undelete",
             "export",
             "import",
             "lease",

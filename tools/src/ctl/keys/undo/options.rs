@@ -1,4 +1,4 @@
-//! The flags that `undo`, `import` and `undelete` share, and the options that follow from them.
+//! The flags that `undo` and `import` share, and the options that follow from them.
 use clap::Args;
 use varve_client::undo::Options;
 
@@ -24,7 +24,7 @@ pub(crate) enum Purpose {
     /// A backup, which may be copied as it is.
     Copy,
     /// The last values of deleted keys.
-    Undelete,
+    Deletions,
 }
 
 impl WriteFlags {
@@ -35,7 +35,7 @@ impl WriteFlags {
         options.detach_expired_leases = self.detach_expired_leases;
         options.order_kubernetes = true;
         options.controllers_stopped = self.controllers_stopped;
-        options.skip_terminating = purpose == Purpose::Undelete;
+        options.skip_terminating = purpose == Purpose::Deletions;
         options.restore_terminating_namespaces =
             self.controllers_stopped && purpose == Purpose::Copy;
         options
