@@ -8,7 +8,7 @@ use serde_json::Value;
 use super::Breach;
 
 /// A crate's directory and the directories of those it may use. `None`: all of them.
-const EDGES: [(&str, Option<&[&str]>); 38] = [
+const EDGES: [(&str, Option<&[&str]>); 39] = [
     ("proto", Some(&[])),
     ("vfs", Some(&[])),
     ("wal", Some(&["proto", "vfs"])),
@@ -43,7 +43,11 @@ const EDGES: [(&str, Option<&[&str]>); 38] = [
         "client",
         Some(&["kubernetes", "proto", "rpc", "tls", "wire"]),
     ),
-    ("console", Some(&["client", "diagnosis", "kubernetes"])),
+    (
+        "console",
+        Some(&["client", "diagnosis", "kubernetes", "survey"]),
+    ),
+    ("survey", Some(&["client", "diagnosis"])),
     ("rpc", Some(&["proto", "tls", "wire"])),
     ("syntax", Some(&[])),
     (
@@ -135,6 +139,7 @@ const EDGES: [(&str, Option<&[&str]>); 38] = [
             "settings",
             "snap",
             "state",
+            "survey",
             "syntax",
             "tls",
             "v2store",
@@ -155,7 +160,7 @@ const EDGES: [(&str, Option<&[&str]>); 38] = [
 
 /// Crates that may be asynchronous. `raftnode` may in its transport (see `sources`); `proto` has
 /// tonic behind a feature.
-const ASYNC: [&str; 16] = [
+const ASYNC: [&str; 17] = [
     "features",
     "drill",
     "proxy",
@@ -171,6 +176,7 @@ const ASYNC: [&str; 16] = [
     "tls",
     "client",
     "console",
+    "survey",
     "archive",
 ];
 
