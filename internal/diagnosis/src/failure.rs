@@ -57,26 +57,6 @@ impl Cause {
             Self::Unknown
         }
     }
-
-    /// Guesses the cause of an [`Examined::status`](crate::Examined::status). Its callers report a member that is down with
-    /// any text, so that is the default here.
-    pub(crate) fn of_text(text: &str) -> Self {
-        // The text includes the URL, which cannot contain these phrases because they have spaces.
-        let has_x509 = text.starts_with("x509: ") || text.contains(" x509: ");
-        if text.contains("received fatal alert") {
-            Self::TlsRejected(Refusal::ByPeer)
-        } else if has_x509 && text.contains("certificate has expired") {
-            Self::TlsRejected(Refusal::Expired)
-        } else if has_x509 && text.contains("certificate is valid for") {
-            Self::TlsRejected(Refusal::OtherName)
-        } else if has_x509 || text.contains("invalid peer certificate") {
-            Self::TlsRejected(Refusal::Untrusted)
-        } else if Self::of_response(text) == Self::LoginRejected {
-            Self::LoginRejected
-        } else {
-            Self::Refused
-        }
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -22,10 +22,7 @@ pub mod units;
 
 pub use metrics::{Bucket, Metrics};
 pub use rules::{
-    Examined, Finding, OUTVOTED, Weight, diagnose, diagnose_with_space, is_nearly_full,
-    lacks_quorum, name_of, replication, unassessed_disks,
-};
-pub use rules::{
-    NO_LEADER_SEEN, PROMOTE_STANDBY, Probed, Program, check_expiry, checklist, diagnose_probed,
-    own_urls, usable_urls,
+    Examined, Finding, NO_LEADER_SEEN, OUTVOTED, PROMOTE_STANDBY, Program, Weight, check_expiry,
+    checklist, diagnose, is_nearly_full, is_quorum_loss_unproven, lacks_quorum, name_of,
+    replication, unassessed_disks,
 };

@@ -3,7 +3,7 @@
 //! A request authenticates with a token in the `Authorization` header, or with a client certificate. While
 //! authentication is enabled, every report except [`Changes`] requires the `root` role. The status is 401 for missing
 //! or invalid credentials and 403 for insufficient ones. etcd responds with 404. With `?member=ID` in hexadecimal, any
-//! other member responds with 421. Since Varve 0.3, the headers `X-Etcd-Cluster-ID` and `X-Varve-Member-ID` identify the
+//! other member responds with 421. The headers `X-Etcd-Cluster-ID` and `X-Varve-Member-ID` identify the
 //! member that responded, also in hexadecimal.
 //!
 //! `GET /varve/metrics` returns the text of `/metrics` as a JSON string, for client URLs that serve no other HTTP.

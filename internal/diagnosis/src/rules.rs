@@ -10,7 +10,6 @@ mod learners;
 mod members;
 mod outvoted;
 mod placement;
-mod reach;
 mod storage;
 
 use std::time::Duration;
@@ -24,9 +23,8 @@ use super::units::{size_per_second, time};
 pub use certificates::check_expiry;
 pub use checklist::checklist;
 pub use identity::Program;
-pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY};
+pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY, is_quorum_loss_unproven, lacks_quorum};
 pub use outvoted::OUTVOTED;
-pub use reach::{own_urls, usable_urls};
 pub use storage::is_nearly_full;
 
 /// A member, and what it says of itself.
@@ -35,7 +33,7 @@ pub struct Examined<'a> {
     /// What the cluster knows of it.
     pub member: &'a Member,
     /// Its answer, or why there is none.
-    pub status: Result<&'a StatusResponse, &'a str>,
+    pub status: Result<&'a StatusResponse, &'a Failure>,
     /// What it measures, where somebody has asked.
     pub metrics: Option<&'a Metrics>,
 }
@@ -43,6 +41,14 @@ pub struct Examined<'a> {
 impl Examined<'_> {
     fn name(&self) -> String {
         name_of(self.member)
+    }
+
+    fn cause(&self) -> Option<Cause> {
+        self.status.err().map(|failure| failure.cause)
+    }
+
+    fn is_down(&self) -> bool {
+        self.cause().is_some_and(Cause::is_down)
     }
 
     fn gauge(&self, name: &str) -> Option<f64> {
@@ -57,65 +63,6 @@ impl Examined<'_> {
         #[expect(clippy::cast_possible_truncation, reason = "a size, as a float")]
         let from_metrics = from_metrics.map(|bytes| bytes as i64);
         from_status.filter(|bytes| *bytes != 0).max(from_metrics)
-    }
-}
-
-/// An [`Examined`] member, with the cause of its failure.
-#[derive(Clone, Copy, Debug)]
-pub struct Probed<'a> {
-    pub examined: Examined<'a>,
-    cause: Option<Cause>,
-}
-
-impl<'a> Probed<'a> {
-    pub fn new(
-        member: &'a Member,
-        status: &'a Result<StatusResponse, Failure>,
-        metrics: Option<&'a Metrics>,
-    ) -> Self {
-        let status = status.as_ref();
-        Self {
-            cause: status.err().map(|failure| failure.cause),
-            examined: Examined {
-                member,
-                status: status.map_err(|failure| &*failure.text),
-                metrics,
-            },
-        }
-    }
-
-    fn from_text(members: &[Examined<'a>]) -> Vec<Self> {
-        let probed = members.iter().map(|&examined| Self {
-            examined,
-            cause: examined.status.err().map(Cause::of_text),
-        });
-        probed.collect()
-    }
-
-    pub fn examined(members: &[Self]) -> Vec<Examined<'a>> {
-        members.iter().map(|it| it.examined).collect()
-    }
-
-    /// Like [`lacks_quorum`].
-    pub fn lacks_quorum(members: &[Self]) -> bool {
-        members::lacks_quorum(members)
-    }
-
-    /// Whether the only evidence of quorum loss is unreachable client URLs, as behind a port forward or with failing DNS.
-    pub fn is_quorum_loss_unproven(members: &[Self]) -> bool {
-        members::lacks_quorum(members) && members::leaders(&Self::examined(members)) != [0]
-    }
-
-    fn is_down(&self) -> bool {
-        self.cause.is_some_and(Cause::is_down)
-    }
-}
-
-impl<'a> std::ops::Deref for Probed<'a> {
-    type Target = Examined<'a>;
-
-    fn deref(&self) -> &Examined<'a> {
-        &self.examined
     }
 }
 
@@ -201,7 +148,7 @@ impl Finding {
 }
 
 /// Everything that these answers tell, the worst first. What is good is in it, too: who reads it wants to know what was
-/// looked at. `alarms` is `None` if nobody could tell them.
+/// looked at. `alarms` is `None` if nobody could tell them. Quota findings name the fastest-growing prefix in `space`.
 ///
 /// # Example
 /// ```
@@ -211,40 +158,25 @@ impl Finding {
 /// let member = Member { id: 1, name: "a".to_owned(), ..Member::default() };
 /// let status = StatusResponse { leader: 0, ..StatusResponse::default() };
 /// let examined = Examined { member: &member, status: Ok(&status), metrics: None };
-/// let worst = &diagnose(&[examined], None)[0];
+/// let worst = &diagnose(&[examined], None, None)[0];
 /// assert_eq!((worst.weight, &worst.what[..]), (Weight::Bad, "The cluster has no leader"));
 /// ```
-pub fn diagnose(members: &[Examined<'_>], alarms: Option<&[AlarmMember]>) -> Vec<Finding> {
-    diagnose_with_space(members, alarms, None)
-}
-
-/// Like [`diagnose`], but quota findings name the fastest-growing prefix in `space`.
-pub fn diagnose_with_space(
+pub fn diagnose(
     members: &[Examined<'_>],
     alarms: Option<&[AlarmMember]>,
     space: Option<&Space>,
 ) -> Vec<Finding> {
-    diagnose_probed(&Probed::from_text(members), alarms, space)
-}
-
-/// Like [`diagnose_with_space`], for callers that know why each request failed.
-pub fn diagnose_probed(
-    probed: &[Probed<'_>],
-    alarms: Option<&[AlarmMember]>,
-    space: Option<&Space>,
-) -> Vec<Finding> {
-    let members = &Probed::examined(probed);
     let cluster = Cluster {
-        has_quorum: !members::lacks_quorum(probed),
+        has_quorum: !lacks_quorum(members),
         growth: space.and_then(growth).unwrap_or_default(),
     };
     // The sort is stable, so quorum loss stays ahead of the other bad findings.
-    let mut found = members::availability(probed);
+    let mut found = members::availability(members);
     if let Some(alarms) = alarms {
         found.extend(alarms::diagnose(members, alarms, &cluster));
     }
     found.extend(members.iter().filter_map(outvoted::diagnose));
-    found.extend(members::diagnose(probed, &cluster));
+    found.extend(members::diagnose(members, &cluster));
     found.extend(identity::programs(members));
     found.extend(members.iter().filter_map(identity::lacks_peers));
     found.extend(replication(members));
@@ -261,11 +193,6 @@ pub fn replication(members: &[Examined<'_>]) -> Vec<Finding> {
     found.extend(comparisons::diagnose(members));
     found.extend(placement::diagnose(members));
     found
-}
-
-/// Whether too many voting members are unreachable, or no reachable member has a leader.
-pub fn lacks_quorum(members: &[Examined<'_>]) -> bool {
-    members::lacks_quorum(&Probed::from_text(members))
 }
 
 /// A note that names the members with too few WAL fsyncs for [`diagnose`] to assess their disks.

@@ -9,8 +9,8 @@ use super::{Examined, Finding};
 pub struct Program {
     /// `Varve` or `etcd`.
     pub name: &'static str,
-    /// The program's own version. Varve 0.2 and earlier do not report it.
-    pub version: Option<String>,
+    /// The program's own version.
+    pub version: String,
     /// The etcd version that the member reports to clients.
     pub etcd_version: String,
 }
@@ -22,9 +22,9 @@ impl Program {
         let label = |metric, label| metrics.values_of(metric, label).pop_first();
         let etcd_version = label("etcd_server_version", "server_version")?;
         let (name, version) = if metrics.has_prefix("varve_") {
-            ("Varve", label("varve_build_info", "version"))
+            ("Varve", label("varve_build_info", "version")?)
         } else {
-            ("etcd", Some(etcd_version.clone()))
+            ("etcd", etcd_version.clone())
         };
         Some(Self {
             name,
@@ -35,8 +35,7 @@ impl Program {
 
     /// The name and the program's own version.
     pub fn release(&self) -> String {
-        let version = self.version.as_deref().unwrap_or("0.2 or earlier");
-        format!("{} {version}", self.name)
+        format!("{} {}", self.name, self.version)
     }
 
     fn describe(&self) -> String {

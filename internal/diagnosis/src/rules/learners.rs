@@ -57,7 +57,7 @@ fn progress(learner: &Examined<'_>, members: &[Examined<'_>]) -> Option<Finding>
 }
 
 fn unequal_limits(members: &[Examined<'_>]) -> Option<Finding> {
-    const WHY: &str = "etcd and Varve 0.2 check their own limit when they apply a change, so their member lists can diverge. Otherwise, the limit depends on the endpoint.";
+    const WHY: &str = "etcd members check their own limit when they apply a change, so their member lists can diverge. Otherwise, the limit depends on the endpoint.";
     const STEP: &str = "Set the same --max-learners on every member before you add a learner.";
     let limits = || {
         members
@@ -107,7 +107,7 @@ fn rejoin_slot(members: &[Examined<'_>]) -> Option<Finding> {
         .collect();
     if !names.is_empty() && !silent.is_empty() {
         let why = format!(
-            "The learners are [{}], and [{}] run etcd or an older Varve, which do not report --max-learners. Raising the limit does not help.",
+            "The learners are [{}], and [{}] run etcd, which does not report --max-learners. Raising the limit does not help.",
             names.join(", "),
             silent.join(", ")
         );

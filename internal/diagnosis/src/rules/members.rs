@@ -1,7 +1,7 @@
 //! Who answers, who leads, and who keeps up.
 use std::collections::BTreeMap;
 
-use super::{Cluster, Examined, Finding, Probed};
+use super::{Cluster, Examined, Finding};
 use crate::failure::{Cause, Refusal, plain};
 use crate::remedy::{Remedy, Subject};
 use crate::units::number;
@@ -16,7 +16,7 @@ pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a lear
 pub const NO_LEADER_SEEN: &str = "The members that could be checked have no leader";
 
 /// Findings about quorum and leadership.
-pub(super) fn availability(members: &[Probed<'_>]) -> Vec<Finding> {
+pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
     // A gRPC proxy lists itself, without an ID, instead of the members.
     if members.iter().any(|it| it.member.id == 0) {
         let finding = Finding::bad(
@@ -40,13 +40,19 @@ pub(super) fn availability(members: &[Probed<'_>]) -> Vec<Finding> {
     found
 }
 
-pub(super) fn lacks_quorum(members: &[Probed<'_>]) -> bool {
+/// Whether too many voting members are unreachable, or no reachable member has a leader.
+pub fn lacks_quorum(members: &[Examined<'_>]) -> bool {
     let (_, silent, spare) = count_voters(members);
-    silent > spare || leaders(&Probed::examined(members)) == [0]
+    silent > spare || leaders(members) == [0]
+}
+
+/// Whether the only evidence of quorum loss is unreachable client URLs, as behind a port forward or with failing DNS.
+pub fn is_quorum_loss_unproven(members: &[Examined<'_>]) -> bool {
+    lacks_quorum(members) && leaders(members) != [0]
 }
 
 /// The number of voting members, how many are unreachable, and how many failures the cluster tolerates.
-fn count_voters(members: &[Probed<'_>]) -> (usize, usize, usize) {
+fn count_voters(members: &[Examined<'_>]) -> (usize, usize, usize) {
     let voters = || members.iter().filter(|member| !member.member.is_learner);
     let count = voters().count();
     let silent = voters().filter(|it| it.is_down());
@@ -56,7 +62,7 @@ fn count_voters(members: &[Probed<'_>]) -> (usize, usize, usize) {
 /// The distinct leader IDs that the members report. 0 means no leader.
 ///
 /// Learners count only if no voter responds, because one that is cut off says nothing about the cluster.
-pub(super) fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
+fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
     let has_voter = members
         .iter()
         .any(|it| !it.member.is_learner && it.status.is_ok());
@@ -70,20 +76,19 @@ pub(super) fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
     leaders
 }
 
-pub(super) fn diagnose(members: &[Probed<'_>], cluster: &Cluster) -> Vec<Finding> {
+pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(members.iter().filter_map(|member| absent(member, cluster)));
-    let examined = Probed::examined(members);
-    found.extend(versions(&examined));
-    found.extend(lag(&examined));
+    found.extend(versions(members));
+    found.extend(lag(members));
     found
 }
 
 /// The finding for a failure that says nothing about the member's health.
-fn unchecked(member: &Probed<'_>) -> Option<Finding> {
+fn unchecked(member: &Examined<'_>) -> Option<Finding> {
     const CHECK_EACH: &str = "Run varvectl doctor with an endpoint of each member, or";
     let why = member.status.err()?;
-    let (why, step) = match member.cause? {
+    let (why, step) = match why.cause {
         Cause::Refused | Cause::TimedOut => return None,
         Cause::TlsRejected(refusal) => (
             format!("Certificate verification failed, so its health is unknown: {why}."),
@@ -111,7 +116,7 @@ fn unchecked(member: &Probed<'_>) -> Option<Finding> {
             format!("{CHECK_EACH} check its --advertise-client-urls."),
         ),
         Cause::Unknown => (
-            format!("Its health is unknown: {}.", plain(why)),
+            format!("Its health is unknown: {}.", plain(&why.text)),
             "Check that the process is running and serves this URL, and read its log.".to_owned(),
         ),
     };
@@ -120,7 +125,7 @@ fn unchecked(member: &Probed<'_>) -> Option<Finding> {
 }
 
 /// Every member without a status is a bad finding. Even one that only could not be checked may be down.
-fn absent(member: &Probed<'_>, cluster: &Cluster) -> Option<Finding> {
+fn absent(member: &Examined<'_>, cluster: &Cluster) -> Option<Finding> {
     let (name, id, urls) = (member.name(), member.member.id, &member.member.client_urls);
     let why = member.status.err()?;
     if let Some(found) = unchecked(member) {
@@ -143,7 +148,7 @@ fn absent(member: &Probed<'_>, cluster: &Cluster) -> Option<Finding> {
     } else {
         let found = Finding::bad(
             format!("Member {name} is unreachable"),
-            format!("{}.", plain(why)),
+            format!("{}.", plain(&why.text)),
         );
         (
             found.step("Check that the process is running, and read its log."),
@@ -164,7 +169,7 @@ fn absent(member: &Probed<'_>, cluster: &Cluster) -> Option<Finding> {
 }
 
 /// How many more may be lost.
-fn majority(members: &[Probed<'_>]) -> Vec<Finding> {
+fn majority(members: &[Examined<'_>]) -> Vec<Finding> {
     let (count, silent, spare) = count_voters(members);
     let mut found = Vec::new();
     let is_incomplete = members
@@ -205,7 +210,7 @@ fn majority(members: &[Probed<'_>]) -> Vec<Finding> {
 /// Whether the voters without a status could form a quorum by themselves.
 ///
 /// No error proves that a member is down. A partition, a firewall and a revoked client certificate all look the same.
-fn may_hide_quorum(members: &[Probed<'_>]) -> bool {
+fn may_hide_quorum(members: &[Examined<'_>]) -> bool {
     let (count, _, _) = count_voters(members);
     let unseen = members
         .iter()
@@ -213,7 +218,7 @@ fn may_hide_quorum(members: &[Probed<'_>]) -> bool {
     unseen.count() > count / 2
 }
 
-fn quorum_lost(members: &[Probed<'_>], silent: usize, count: usize) -> Finding {
+fn quorum_lost(members: &[Examined<'_>], silent: usize, count: usize) -> Finding {
     let summary = format!("Quorum lost: {silent} of {count} voting members unreachable");
     let finding = if may_hide_quorum(members) {
         Finding::bad(
@@ -230,11 +235,11 @@ fn quorum_lost(members: &[Probed<'_>], silent: usize, count: usize) -> Finding {
 }
 
 /// Adds the steps for voters that are lost, unless every voter has shown that it is running.
-fn if_lost(finding: Finding, members: &[Probed<'_>]) -> Finding {
-    let may_be_lost = |it: &Probed<'_>| {
+fn if_lost(finding: Finding, members: &[Examined<'_>]) -> Finding {
+    let may_be_lost = |it: &Examined<'_>| {
         !it.member.is_learner
             && !matches!(
-                it.cause,
+                it.cause(),
                 None | Some(Cause::TlsRejected(_) | Cause::LoginRejected)
             )
     };
@@ -249,7 +254,7 @@ fn if_lost(finding: Finding, members: &[Probed<'_>]) -> Finding {
     }
 }
 
-fn leader(members: &[Probed<'_>]) -> Option<Finding> {
+fn leader(members: &[Examined<'_>]) -> Option<Finding> {
     let (_, silent, spare) = count_voters(members);
     // Otherwise, the finding about the quorum has those steps.
     let advise = |finding| {
@@ -259,7 +264,7 @@ fn leader(members: &[Probed<'_>]) -> Option<Finding> {
             if_lost(finding, members)
         }
     };
-    Some(match *leaders(&Probed::examined(members)) {
+    Some(match *leaders(members) {
         [] => return None,
         [0] if may_hide_quorum(members) => advise(Finding::bad(
             NO_LEADER_SEEN,
@@ -275,7 +280,7 @@ fn leader(members: &[Probed<'_>]) -> Option<Finding> {
         [leader] => {
             let led = members.iter().find(|it| it.member.id == leader);
             let name = led.map_or_else(|| format!("{leader:x}"), |it| it.name());
-            if led.is_some_and(Probed::is_down) {
+            if led.is_some_and(Examined::is_down) {
                 Finding::bad(
                     format!("The leader, member {name}, is unreachable"),
                     "If it has failed, writes stall until the others elect a new leader.",

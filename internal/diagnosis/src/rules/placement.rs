@@ -65,7 +65,7 @@ fn misplaced_leader(voters: &[Examined<'_>]) -> Option<Finding> {
     Some(finding.step(if leader.gauge(PRIORITY).is_some() {
         "This is normal after an election or a move-leader. If it persists, check the other voters' disks, lag and --leader-priority."
     } else {
-        "The leader runs etcd or an older Varve release, which ignores priorities. Use varvectl move-leader."
+        "The leader runs etcd, which ignores priorities. Use varvectl move-leader."
     }))
 }
 

@@ -1,13 +1,18 @@
 use varve_proto::etcdserverpb::AlarmType;
 
 use super::*;
+use crate::failure::Refusal;
 use crate::reports::PrefixSpace;
 
-const REFUSED: &str = "connection refused";
+const UNTRUSTED: Cause = Cause::TlsRejected(Refusal::Untrusted);
+
+fn failed(cause: Cause) -> Result<StatusResponse, Failure> {
+    Err(Failure::new(cause, "failed"))
+}
 
 struct Answer {
     member: Member,
-    status: Result<StatusResponse, &'static str>,
+    status: Result<StatusResponse, Failure>,
     metrics: Option<Metrics>,
 }
 
@@ -36,7 +41,7 @@ fn three() -> Vec<Answer> {
 fn examine(answers: &[Answer]) -> Vec<Examined<'_>> {
     let examined = answers.iter().map(|answer| Examined {
         member: &answer.member,
-        status: answer.status.as_ref().map_err(|why| *why),
+        status: answer.status.as_ref(),
         metrics: answer.metrics.as_ref(),
     });
     examined.collect()
@@ -44,7 +49,7 @@ fn examine(answers: &[Answer]) -> Vec<Examined<'_>> {
 
 /// What is not as it should be.
 fn found(answers: &[Answer], alarms: &[AlarmMember]) -> Vec<Finding> {
-    let mut found = diagnose(&examine(answers), Some(alarms));
+    let mut found = diagnose(&examine(answers), Some(alarms), None);
     found.retain(|finding| finding.weight != Weight::Good);
     found
 }
@@ -73,7 +78,7 @@ fn each_trouble_is_found() {
         answers[0].metrics = Some(Metrics::parse(text));
     }
     check(
-        |a| a[2].status = Err(REFUSED),
+        |a| a[2].status = failed(Cause::Refused),
         &[
             "Member m3 is unreachable",
             "The cluster is available, but one more failure will lose quorum",
@@ -81,7 +86,7 @@ fn each_trouble_is_found() {
     );
     check(
         |a| {
-            a[2].status = Err(REFUSED);
+            a[2].status = failed(Cause::Refused);
             a[2].member.client_urls.clear();
             a[2].member.is_learner = true;
         },
@@ -92,8 +97,8 @@ fn each_trouble_is_found() {
     );
     check(
         |a| {
-            a[1].status = Err(REFUSED);
-            a[2].status = Err(REFUSED);
+            a[1].status = failed(Cause::Refused);
+            a[2].status = failed(Cause::Refused);
         },
         &[
             "Quorum lost: 2 of 3 voting members unreachable",
@@ -102,18 +107,18 @@ fn each_trouble_is_found() {
         ],
     );
     check(
-        |a| a[1].status = Err("invalid peer certificate: UnknownIssuer"),
+        |a| a[1].status = failed(UNTRUSTED),
         &["Member m2 could not be checked"],
     );
     check(
-        |a| a[0].status = Err(REFUSED),
+        |a| a[0].status = failed(Cause::Refused),
         &[
             "The leader, member m1, is unreachable",
             "Member m1 is unreachable",
         ],
     );
     check(
-        |a| a[0].status = Err("etcdserver: invalid auth token"),
+        |a| a[0].status = failed(Cause::LoginRejected),
         &["Member m1 could not be checked"],
     );
     check(
@@ -211,9 +216,10 @@ fn compressed_data_is_compared_with_the_smallest_quota() {
 #[test]
 fn the_reason_is_told_in_plain_words() {
     let mut answers = three();
-    answers[2].status = Err(
+    answers[2].status = Err(Failure::new(
+        Cause::Refused,
         "connection error: desc = \"transport: Error while dialing: http://a:1: connection refused\"",
-    );
+    ));
     let found = found(&answers, &[]);
     assert_eq!(found[0].why, "http://a:1: connection refused.");
 }
@@ -221,7 +227,7 @@ fn the_reason_is_told_in_plain_words() {
 #[test]
 fn an_expired_certificate_is_not_a_missing_ca() {
     let mut answers = three();
-    answers[2].status = Err("x509: certificate has expired or is not yet valid");
+    answers[2].status = failed(Cause::TlsRejected(Refusal::Expired));
     let steps = &found(&answers, &[])[0].steps;
     assert!(steps[0].contains("certs renew"), "{steps:?}");
 }
@@ -265,7 +271,7 @@ fn quorum_loss_comes_first_and_no_step_needs_quorum() {
         answers[0].metrics = Some(Metrics::parse("varve_quota_reserve_active 1"));
         answers[2].member.client_urls.clear();
         for answer in &mut answers[3 - failed..] {
-            answer.status = Err(REFUSED);
+            answer.status = failed(Cause::Refused);
         }
         let alarms = [AlarmType::Nospace, AlarmType::Corrupt, AlarmType::None].map(alarm);
         let found = found(&answers, &alarms);
@@ -300,7 +306,7 @@ fn quota_findings_name_the_fastest_growing_prefix() {
     answers[0].metrics = Some(Metrics::parse("varve_quota_reserve_active 1"));
     answers[1].metrics = Some(Metrics::parse("varve_quota_reserve_active 0"));
     let alarms = [alarm(AlarmType::Nospace)];
-    let mut found = diagnose_with_space(&examine(&answers), Some(&alarms), Some(&space));
+    let mut found = diagnose(&examine(&answers), Some(&alarms), Some(&space));
     found.retain(Finding::is_bad);
     let expected = [
         "Member m1 exceeded its storage quota (NOSPACE)",
@@ -323,7 +329,7 @@ fn a_disk_is_not_assessed_from_a_few_samples() {
             let mut answers = three();
             answers[0].metrics = Some(Metrics::parse(&text));
             let members = examine(&answers[..1]);
-            let found = diagnose(&members, None);
+            let found = diagnose(&members, None, None);
             assert_eq!(found.iter().any(|it| it.what.contains("p99")), is_assessed);
             assert_eq!(unassessed_disks(&members).is_none(), is_assessed);
         }
@@ -349,18 +355,15 @@ fn disk_latency_is_reported_as_a_bucket_range() {
 
 #[test]
 fn a_quorum_behind_tls_errors_is_not_reported_as_lost() {
-    for (error, step) in [
-        (
-            "closed before the HTTP/2 handshake: received fatal alert: UnknownCA",
-            "client certificate",
-        ),
-        ("x509: certificate is valid for a, not b", "lists the host"),
-        ("x509: signature verification failed", "CA bundle"),
+    for (refusal, step) in [
+        (Refusal::ByPeer, "client certificate"),
+        (Refusal::OtherName, "lists the host"),
+        (Refusal::Untrusted, "CA bundle"),
     ] {
         let mut answers = three();
         answers[0].status.as_mut().unwrap().leader = 0;
         for answer in &mut answers[1..] {
-            answer.status = Err(error);
+            answer.status = failed(Cause::TlsRejected(refusal));
         }
         let found = found(&answers, &[]);
         let expected = [
@@ -373,37 +376,20 @@ fn a_quorum_behind_tls_errors_is_not_reported_as_lost() {
     }
 }
 
-#[test]
-fn a_host_name_is_not_a_certificate_error() {
-    for error in [
-        "https://certificates:2379: connection refused",
-        "unix://x509: connection refused",
-    ] {
-        let mut answers = three();
-        for answer in &mut answers[1..] {
-            answer.status = Err(error);
-        }
-        assert!(found(&answers, &[])[0].what.starts_with("Quorum lost"));
-    }
-}
-
 /// The findings when the second and the third member fail alike.
 fn found_after(failure: Failure) -> Vec<Finding> {
-    let (answers, failed) = (three(), Err(failure));
-    let healthy = Ok(answers[0].status.clone().unwrap());
-    let statuses = answers.iter().zip([&healthy, &failed, &failed]);
-    let probed = statuses.map(|(answer, status)| Probed::new(&answer.member, status, None));
-    diagnose_probed(&probed.collect::<Vec<_>>(), None, None)
+    let mut answers = three();
+    (answers[1].status, answers[2].status) = (Err(failure.clone()), Err(failure));
+    diagnose(&examine(&answers), None, None)
 }
 
 #[test]
 fn a_leaderless_member_beside_unknown_ones_is_told_how_to_recover() {
-    let answers = three();
+    let mut answers = three();
+    answers[0].status = Ok(StatusResponse::default());
     for (cause, is_told) in [(Cause::Unknown, true), (Cause::LoginRejected, false)] {
-        let (leaderless, failed) = (Ok(StatusResponse::default()), Err(Failure::new(cause, "")));
-        let statuses = answers.iter().zip([&leaderless, &failed, &failed]);
-        let probed = statuses.map(|(answer, status)| Probed::new(&answer.member, status, None));
-        let found = diagnose_probed(&probed.collect::<Vec<_>>(), None, None);
+        (answers[1].status, answers[2].status) = (failed(cause), failed(cause));
+        let found = diagnose(&examine(&answers), None, None);
         assert_eq!(found[0].what, NO_LEADER_SEEN);
         assert_eq!(found[0].steps.join(" ").contains("varve recover"), is_told);
     }
@@ -411,7 +397,7 @@ fn a_leaderless_member_beside_unknown_ones_is_told_how_to_recover() {
 
 #[test]
 fn only_the_cause_decides_whether_a_member_is_down() {
-    let found = found_after(Failure::new(Cause::Unknown, REFUSED));
+    let found = found_after(Failure::new(Cause::Unknown, "connection refused"));
     assert_eq!(found[0].what, "Member m2 could not be checked");
     assert!(!found.iter().any(|it| it.what.contains("reachable")));
     let found = found_after(Failure::new(Cause::Refused, "x509: expired"));
@@ -420,23 +406,23 @@ fn only_the_cause_decides_whether_a_member_is_down() {
 
 #[test]
 fn no_error_proves_that_an_unseen_quorum_is_down() {
-    let errors = [
-        REFUSED,
-        "closed before the HTTP/2 handshake",
-        "x509: signature verification failed",
-        "etcdserver: permission denied",
+    let causes = [
+        Cause::Refused,
+        Cause::TimedOut,
+        UNTRUSTED,
+        Cause::LoginRejected,
     ];
-    for (second, third) in errors.iter().flat_map(|a| errors.map(|b| (*a, b))) {
+    for (second, third) in causes.iter().flat_map(|a| causes.map(|b| (*a, b))) {
         let mut answers = three();
         answers[0].status.as_mut().unwrap().leader = 0;
-        (answers[1].status, answers[2].status) = (Err(second), Err(third));
+        (answers[1].status, answers[2].status) = (failed(second), failed(third));
         let found = found(&answers, &[]);
         assert!(found[0].why.contains("are running, they may"), "{found:?}");
         assert!(!texts(&found).contains(&"The cluster has no leader"));
     }
     // One of two voters has no quorum by itself.
     let mut answers = three();
-    answers[1].status = Err(REFUSED);
+    answers[1].status = failed(Cause::Refused);
     assert_eq!(
         found(&answers[..2], &[])[0].why,
         "The cluster cannot accept writes."
@@ -447,7 +433,7 @@ fn no_error_proves_that_an_unseen_quorum_is_down() {
 fn a_survivor_is_not_advised_to_restore_a_backup() {
     let mut answers = three();
     for answer in &mut answers[1..] {
-        answer.status = Err(REFUSED);
+        answer.status = failed(Cause::Refused);
     }
     let steps = found(&answers, &[])[0].steps.join(" ");
     assert!(steps.contains("varve recover"), "{steps}");
@@ -460,7 +446,7 @@ fn a_standby_is_promoted_and_never_forced() {
         let mut answers = three();
         answers[2].member.is_learner = true;
         for at in failed {
-            answers[*at].status = Err(REFUSED);
+            answers[*at].status = failed(Cause::Refused);
         }
         let steps = found(&answers, &[])[0].steps.join(" ");
         assert!(steps.contains("Promote the standby"), "{steps}");
@@ -483,9 +469,7 @@ fn a_grpc_proxy_is_not_a_healthy_cluster_of_one() {
     let mut answers = three();
     let proxy = &mut answers[0].member;
     (proxy.id, proxy.client_urls) = (0, vec!["proxy:23790".to_owned()]);
-    // A client that trusts the system's CAs would dial this URL without TLS.
-    usable_urls(proxy, true).unwrap_err();
-    let found = diagnose(&examine(&answers[..1]), None);
+    let found = diagnose(&examine(&answers[..1]), None, None);
     assert!(found[0].is_bad() && found[0].why.contains("gRPC proxy"));
     assert!(!found.iter().any(|it| it.what.contains("reachable")));
 }
@@ -496,7 +480,7 @@ fn a_full_disk_is_a_fault() {
         let mut answers = three();
         let metrics = format!("varve_backend_commits_deferred {deferred}\n");
         answers[1].metrics = Some(Metrics::parse(&metrics));
-        let found = diagnose(&examine(&answers), None);
+        let found = diagnose(&examine(&answers), None, None);
         let full = found
             .iter()
             .filter(|it| it.is_bad() && it.what.contains("is full"));
@@ -510,15 +494,14 @@ fn each_members_program_is_named() {
     let mut answers = three();
     let own = [
         "",
-        "varve_build_info{version=\"0.3.0\"} 1",
+        "varve_build_info{version=\"0.5.0\"} 1",
         "varve_client_in_flight_bytes 0",
     ];
     for (answer, own) in answers.iter_mut().zip(own) {
         answer.metrics = Some(Metrics::parse(&format!("{etcd}{own}")));
     }
     let expected = [
-        "Varve 0.2 or earlier (as etcd 3.6.17) runs on: m3",
-        "Varve 0.3.0 (as etcd 3.6.17) runs on: m2",
+        "Varve 0.5.0 (as etcd 3.6.17) runs on: m2",
         "etcd 3.6.17 runs on: m1",
     ];
     assert_eq!(texts(&identity::programs(&examine(&answers))), expected);

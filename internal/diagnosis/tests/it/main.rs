@@ -3,6 +3,7 @@
 mod checklist;
 mod clients;
 
+use varve_diagnosis::failure::{Cause, Failure};
 use varve_diagnosis::{Examined, Finding, Metrics, Weight, diagnose};
 use varve_proto::etcdserverpb::{Member, StatusResponse};
 
@@ -21,12 +22,13 @@ fn findings(metrics: [&str; 3], leaders: [Option<u64>; 3]) -> Vec<Finding> {
         })
     });
     let metrics = metrics.map(Metrics::parse);
+    let refused = Failure::new(Cause::Refused, "connection refused");
     let examined = [0, 1, 2].map(|at| Examined {
         member: &members[at],
-        status: statuses[at].as_ref().ok_or("connection refused"),
+        status: statuses[at].as_ref().ok_or(&refused),
         metrics: Some(&metrics[at]),
     });
-    diagnose(&examined, None)
+    diagnose(&examined, None, None)
 }
 
 #[test]

@@ -42,6 +42,7 @@ pub(super) fn skipped(members: &[Examined<'_>], timeout: Duration) -> Option<Fin
 #[cfg(test)]
 mod tests {
     use varve_client::proto::etcdserverpb::{Member, StatusResponse};
+    use varve_diagnosis::failure::{Cause, Failure};
 
     use super::*;
 
@@ -54,7 +55,8 @@ mod tests {
                 ..StatusResponse::default()
             };
             let small = StatusResponse::default();
-            let members = [Ok(&small), Err("down"), Ok(&large)].map(|status| Examined {
+            let down = Failure::new(Cause::Refused, "down");
+            let members = [Ok(&small), Err(&down), Ok(&large)].map(|status| Examined {
                 member: &member,
                 status,
                 metrics,
