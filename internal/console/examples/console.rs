@@ -6,7 +6,7 @@ use http_body_util::{BodyExt as _, Empty};
 use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use varve_client::{Client, Config};
-use varve_console::{Console, Options, SlowRequest, Source, Told, serve};
+use varve_console::{Console, Options, Source, Told, serve};
 
 /// Metrics of one server.
 struct Metrics(String);
@@ -26,10 +26,6 @@ impl Source for Metrics {
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>(String::from_utf8(body.to_vec())?)
         };
         Box::pin(async { get.await.map_err(|error| error.to_string()) })
-    }
-
-    fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        None
     }
 }
 

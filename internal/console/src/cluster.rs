@@ -1,7 +1,6 @@
 //! What the pages ask a cluster, as a client of its v3 API.
 pub(crate) mod history;
 pub(crate) mod leases;
-pub(crate) mod members;
 pub(crate) mod pulse;
 pub(crate) mod recorder;
 pub(crate) mod rights;

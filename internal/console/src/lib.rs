@@ -15,7 +15,7 @@
 //! use std::sync::Arc;
 //!
 //! use varve_client::{Client, Config};
-//! use varve_console::{Console, Options, SlowRequest, Source, Told, serve};
+//! use varve_console::{Console, Options, Source, Told, serve};
 //!
 //! /// A server that provides only the v3 API.
 //! struct ApiOnly;
@@ -23,10 +23,6 @@
 //! impl Source for ApiOnly {
 //!     fn metrics(&self) -> Told<'_, Result<String, String>> {
 //!         Box::pin(async { Err("metrics are unavailable".to_owned()) })
-//!     }
-//!
-//!     fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-//!         None
 //!     }
 //! }
 //!
@@ -71,22 +67,15 @@
 mod cluster;
 mod console;
 mod pages;
-pub mod probe;
 mod serve;
 mod site;
 mod text;
 mod web;
 
-pub use cluster::source::{SlowRequest, Source, Told};
+pub use cluster::source::{Source, Told};
 pub use console::{Console, Options};
 pub use serve::{serve, serve_with_token};
 pub use text::changes::{Side, changed_lines};
 pub use text::value::decode_kubernetes;
-pub use varve_diagnosis::{Metrics, name_of};
 pub use web::answer::Body;
 pub use web::token::AccessToken;
-
-/// The health rules. These items are defined in [`varve_diagnosis`].
-pub mod diagnosis {
-    pub use varve_diagnosis::{Examined, Finding, Weight, diagnose};
-}

@@ -10,6 +10,7 @@ pub(crate) mod report;
 pub(crate) mod requests;
 pub(crate) mod sign_in;
 pub(crate) mod space;
+mod transport;
 pub(crate) mod undo;
 pub(crate) mod watch;
 pub(crate) mod watchers;

@@ -25,11 +25,6 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Whether the user's token must not be sent to a plaintext URL.
-    pub(crate) fn requires_tls(&self, visit: &Visit) -> bool {
-        visit.is_secure || self.source.requires_tls()
-    }
-
     pub(crate) fn frame(&self, visit: &Visit, place: Place, title: impl Into<String>) -> Frame {
         visit.frame(&self.sealer, place, title)
     }

@@ -13,7 +13,7 @@ use http_body_util::Full;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 use varve_client::{Client, InProcess};
-use varve_console::{Console, Options, SlowRequest, Source, Told};
+use varve_console::{Console, Options, Source, Told};
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 use varve_tls::TlsFiles;
@@ -51,11 +51,6 @@ impl<P: Probe> Source for Here<P> {
 
     fn requires_tls(&self) -> bool {
         self.offers_tls && self.reports.is_auth_enabled()
-    }
-
-    fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        // `report` has them, with access control.
-        None
     }
 
     fn report<'a>(

@@ -4,6 +4,8 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Error, Status};
+use varve_survey::probe::Timeouts;
+use varve_survey::{Clients, Preference, Survey, Transport};
 
 use super::failure::{Exit, Failure, TIMEOUT_HINT, words};
 use super::line::global::{Global, connect};
@@ -14,6 +16,8 @@ const NO_ENDPOINT: &str = "failed to connect to any endpoint";
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between the checks that a server is still reachable during a request without a timeout.
 const REACHABLE_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout of a status request, unless `--dial-timeout` is longer.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The global flags, read.
 #[derive(Debug)]
@@ -52,6 +56,30 @@ impl Context {
         let mut config = self.global.config()?;
         config.user = None;
         Ok(connect(&config)?.with_timeout(self.global.command_timeout))
+    }
+
+    /// A survey of the cluster at `--endpoints`, which logs in through `client`.
+    pub(crate) fn survey<'a>(
+        &self,
+        client: &Client,
+        transport: &'a dyn Transport,
+    ) -> Result<Survey<'a>, Failure> {
+        Ok(Survey {
+            clients: Clients {
+                anonymous: self.anonymous_client()?,
+                user: client.clone(),
+            },
+            transport,
+            endpoints: self.global.endpoints.clone(),
+            preference: Preference::ClientUrl,
+            timeouts: self.probe_timeouts(),
+        })
+    }
+
+    pub(crate) fn probe_timeouts(&self) -> Timeouts {
+        let connect = self.global.command_timeout;
+        let status = STATUS_TIMEOUT.max(self.global.dial_timeout).min(connect);
+        Timeouts { connect, status }
     }
 
     /// Connects and logs in, within the dial timeout plus the command timeout. After a timeout, prints the cause.

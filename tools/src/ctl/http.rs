@@ -1,19 +1,20 @@
 //! HTTP requests to a member: its metrics and its `/varve/` reports.
 use std::time::{Duration, SystemTime};
 
+use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode, header};
 use prost::Message as _;
-use serde::de::DeserializeOwned;
 use tokio::sync::OnceCell;
 use varve_client::proto::etcdserverpb::{
     AuthenticateRequest, AuthenticateResponse, ResponseHeader,
 };
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method, TlsPolicy};
-use varve_console::probe::transport_cause;
 use varve_diagnosis::failure::{Cause, Failure as Failed};
 use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 use varve_rpc::fetch::{FetchError, send_once};
+use varve_survey::probe::transport_cause;
+use varve_survey::{HttpError, Reply, Transport};
 
 use super::failure::{Failure, words};
 use super::line::global::{Global, connect};
@@ -48,23 +49,6 @@ enum Login {
     Rejected(String),
 }
 
-/// A successful response.
-#[derive(Debug)]
-pub(crate) struct Reply {
-    /// The member's clock, from the `Date` header.
-    pub(crate) date: Option<String>,
-    /// The local time when the response arrived.
-    pub(crate) received: SystemTime,
-    pub(crate) body: String,
-    /// The server's certificate chain in DER, leaf first. Empty without TLS.
-    pub(crate) certificates: Vec<Vec<u8>>,
-    /// The cluster ID and member ID of a report. Varve 0.2 does not send them.
-    pub(crate) sender: Option<ResponseHeader>,
-}
-
-/// The HTTP status, if the server responded, and the reason for the failure.
-pub(crate) type HttpError = (Option<u16>, String);
-
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 impl Http {
@@ -86,31 +70,10 @@ impl Http {
         Self { timeout, ..self }
     }
 
-    /// Whether any endpoint uses TLS. Commands then avoid the plaintext URLs that members advertise.
-    pub(crate) fn requires_tls(&self) -> bool {
-        let endpoints = self.global.endpoints.iter();
-        let mut valid = endpoints.filter_map(|text| text.parse::<Endpoint>().ok());
-        valid.any(|endpoint| self.policy.is_secure(&endpoint))
-    }
-
     /// Gets `path` from an endpoint without a token.
     pub(crate) async fn get(&self, endpoint: &str, path: &str) -> Result<Reply, Failed> {
         let reply = accept(self.fetch(endpoint, path, None).await?);
         reply.map_err(|(status, reason)| Failed::new(Cause::Unknown, describe(status, reason)))
-    }
-
-    /// Gets a member's metrics. A URL that serves only gRPC has them as a report, which needs credentials.
-    pub(crate) async fn metrics(&self, endpoint: &str) -> Result<Reply, String> {
-        match self.send(endpoint, "/metrics", None).await {
-            Err((Some(404), reason)) if reason.contains(HTTP_URLS_FLAG) => {
-                let reply = Box::pin(self.get_authenticated(endpoint, "/varve/metrics")).await;
-                let mut reply =
-                    reply.map_err(|(_, cause)| format!("{reason} (/varve/metrics: {cause})"))?;
-                reply.body = serde_json::from_str(&reply.body).map_err(|_| reason)?;
-                Ok(reply)
-            }
-            reply => reply.map_err(|(status, reason)| describe(status, reason)),
-        }
     }
 
     /// Gets the body of `path` with the caller's token. Never uses `--user`.
@@ -121,45 +84,6 @@ impl Http {
         token: Option<&str>,
     ) -> Result<String, HttpError> {
         Ok(self.send(endpoint, path, token).await?.body)
-    }
-
-    /// Gets a JSON report with the credentials of the global flags. An error includes the HTTP status.
-    pub(crate) async fn report<T: DeserializeOwned>(
-        &self,
-        endpoint: &str,
-        path: &str,
-    ) -> Result<T, HttpError> {
-        Ok(self.report_with_sender(endpoint, path).await?.0)
-    }
-
-    /// Like [`Self::report`], and also returns [`Reply::sender`].
-    pub(crate) async fn report_with_sender<T: DeserializeOwned>(
-        &self,
-        endpoint: &str,
-        path: &str,
-    ) -> Result<(T, Option<ResponseHeader>), HttpError> {
-        // Boxed to keep the callers' futures small.
-        let reply = Box::pin(self.get_authenticated(endpoint, path)).await;
-        let reply = reply.map_err(|(status, reason)| {
-            let reason = match status {
-                Some(401) => format!("authentication is required (HTTP 401: {reason}); specify valid credentials with --user"),
-                Some(403) => format!("permission denied (HTTP 403: {reason}); use a user with the root role"),
-                Some(404) if !reason.contains(HTTP_URLS_FLAG) => format!("{reason}; the member runs etcd or an older Varve release"),
-                _ => describe(status, reason),
-            };
-            (status, reason)
-        })?;
-        let invalid = |error| text::line(&format!("failed to parse the response: {error}"));
-        let report = serde_json::from_str(&reply.body).map_err(|error| (None, invalid(error)))?;
-        Ok((report, reply.sender))
-    }
-
-    /// The [`Reply::sender`] at an endpoint, within `--dial-timeout`. Needs no credentials.
-    pub(crate) async fn sender(&self, endpoint: &str) -> Option<ResponseHeader> {
-        // Every member rejects this request, and identifies itself in the response.
-        let exchange = Box::pin(self.exchange(endpoint, "/varve/watchers?member=0", None));
-        let outcome = tokio::time::timeout(self.global.dial_timeout, exchange).await;
-        outcome.ok()?.ok()?.1.sender
     }
 
     async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<Reply, HttpError> {
@@ -277,6 +201,65 @@ impl Http {
         };
         Ok((response.status(), reply))
     }
+}
+
+impl Transport for Http {
+    fn requires_tls(&self) -> bool {
+        let endpoints = self.global.endpoints.iter();
+        let mut valid = endpoints.filter_map(|text| text.parse::<Endpoint>().ok());
+        valid.any(|endpoint| self.policy.is_secure(&endpoint))
+    }
+
+    /// A URL that serves only gRPC has the metrics as a report, which needs credentials.
+    fn metrics<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Reply, String>> {
+        Box::pin(async move {
+            match self.send(url, "/metrics", None).await {
+                Err((Some(404), reason)) if reason.contains(HTTP_URLS_FLAG) => {
+                    let reply = self.get_authenticated(url, "/varve/metrics").await;
+                    let mut reply = reply
+                        .map_err(|(_, cause)| format!("{reason} (/varve/metrics: {cause})"))?;
+                    reply.body = reply.json().map_err(|_| reason)?;
+                    Ok(reply)
+                }
+                reply => reply.map_err(|(status, reason)| describe(status, reason)),
+            }
+        })
+    }
+
+    fn report<'a>(
+        &'a self,
+        url: &'a str,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Reply, HttpError>> {
+        Box::pin(async move { self.get_authenticated(url, path).await.map_err(explain) })
+    }
+
+    /// Takes at most `--dial-timeout`, and needs no credentials.
+    fn sender<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Option<ResponseHeader>> {
+        Box::pin(async move {
+            // Every member rejects this request, and identifies itself in the response.
+            let exchange = self.exchange(url, "/varve/watchers?member=0", None);
+            let outcome = tokio::time::timeout(self.global.dial_timeout, exchange).await;
+            outcome.ok()?.ok()?.1.sender
+        })
+    }
+}
+
+/// Adds the fix to the error of a report request.
+fn explain((status, reason): HttpError) -> HttpError {
+    let reason = match status {
+        Some(401) => format!(
+            "authentication is required (HTTP 401: {reason}); specify valid credentials with --user"
+        ),
+        Some(403) => {
+            format!("permission denied (HTTP 403: {reason}); use a user with the root role")
+        }
+        Some(404) if !reason.contains(HTTP_URLS_FLAG) => {
+            format!("{reason}; the member runs etcd, or is behind a gRPC proxy")
+        }
+        _ => describe(status, reason),
+    };
+    (status, reason)
 }
 
 fn classify(error: &Error) -> Failed {

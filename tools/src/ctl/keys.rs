@@ -8,7 +8,6 @@ pub(crate) mod get;
 pub(crate) mod history;
 pub(crate) mod import;
 pub(crate) mod lease;
-mod members;
 pub(crate) mod mirror;
 pub(crate) mod put;
 pub(crate) mod txn;

@@ -1,5 +1,5 @@
 //! `varvectl doctor` with more than one cluster, at a standby, and where the client URLs are unreachable.
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::process::Command;
 
@@ -11,6 +11,7 @@ use varve_testkit::{
 
 use crate::diagnosis::{Ctl, builder, endpoint, start};
 
+mod agreement;
 mod login;
 mod tls;
 
@@ -361,27 +362,20 @@ fn a_member_whose_url_leads_to_another_is_not_taken_for_healthy() {
     );
     let doctor = run(at(&servers));
     assert!(doctor.out.contains("reachable: 2 of 2"), "{doctor:?}");
-    let load = at(&servers).run(&["load", "--cluster"]);
+    let load = at(&servers[..1]).run(&["load", "--cluster"]);
     assert!(format!("{load:?}").contains("leads to member"), "{load:?}");
+    at(&servers).good(&["load", "--cluster"]);
 }
 
-/// Forwards each connection to the next of `targets`, and passes the data in both directions through `edit`.
-fn relay(
-    listener: TcpListener,
-    targets: impl Iterator<Item = SocketAddr> + Send + 'static,
-    edit: fn(&mut [u8]),
-) {
+/// Forwards each connection to the next of `targets`.
+fn relay(listener: TcpListener, targets: impl Iterator<Item = SocketAddr> + Send + 'static) {
     std::thread::spawn(move || {
         for (near, target) in listener.incoming().flatten().zip(targets) {
             let far = TcpStream::connect(target).unwrap();
             let copies = (near.try_clone().unwrap(), far.try_clone().unwrap());
             for (mut from, mut to) in [(near, copies.1), (far, copies.0)] {
                 std::thread::spawn(move || {
-                    let mut buffer = [0; 4096];
-                    while let Ok(length @ 1..) = from.read(&mut buffer) {
-                        edit(&mut buffer[..length]);
-                        drop(to.write_all(&buffer[..length]));
-                    }
+                    drop(std::io::copy(&mut from, &mut to));
                     drop(to.shutdown(Shutdown::Write));
                 });
             }
@@ -410,7 +404,7 @@ fn reports_reach_every_member_behind_a_load_balancer() {
     let [a, b] = [0, 1].map(|at| servers[at].client_addr().unwrap());
     // Whichever member is asked for, the first requests go to `a`, and the following ones to either.
     let targets = [a, a].into_iter().chain([a, b, b].into_iter().cycle());
-    relay(listener, targets, |_| {});
+    relay(listener, targets);
     let load = at(&servers[..1]).run(&["load", "--cluster"]);
     assert_eq!(load.code, Some(0), "{load:?}");
 }
@@ -542,32 +536,4 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
         (1, &json!(endpoint(&other)))
     );
     assert_top_rejects(&b, &endpoint(&other));
-}
-
-/// The relay renames the response headers that Varve 0.2 lacks.
-#[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_member_of_varve_0_2_is_identified_over_grpc() {
-    let servers = ["a", "b"].map(|name| start(builder().name(name)));
-    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
-    let old = listener.local_addr().unwrap().to_string();
-    let target = servers[0].client_addr().unwrap();
-    relay(listener, std::iter::repeat(target), |data| {
-        for name in [&b"x-etcd-cluster-id"[..], b"x-varve-member-id"] {
-            let mut windows = data.windows(name.len());
-            if let Some(at) = windows.position(|it| it.eq_ignore_ascii_case(name)) {
-                data[at] = b'y';
-            }
-        }
-    });
-    let [a, b] = servers.each_ref().map(endpoint);
-    assert_eq!(
-        reported(&[&old, &a], &[]),
-        (vec!["a".to_owned()], json!([]))
-    );
-    let (names, errors) = reported(&[&b, &old], &[]);
-    assert_eq!(
-        (names, &errors[0]["endpoint"]),
-        (vec!["b".to_owned()], &json!(old))
-    );
 }

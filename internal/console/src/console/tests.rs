@@ -3,17 +3,13 @@ use http_body_util::Full;
 use varve_client::Config;
 
 use super::*;
-use crate::cluster::source::{SlowRequest, Told};
+use crate::cluster::source::Told;
 
 struct Silent;
 
 impl Source for Silent {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async { Err("no metrics".to_owned()) })
-    }
-
-    fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        None
     }
 }
 

@@ -2,19 +2,18 @@
 use std::time::Duration;
 
 use askama::Template;
-use futures_util::future::join_all;
 use http::{Response, StatusCode};
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
-use varve_diagnosis::Metrics;
 use varve_diagnosis::merge::merge;
 use varve_diagnosis::units::{number, signed_size, time};
 use varve_diagnosis::{
-    Examined, Finding, Probed, Program, Weight, checklist, diagnose_probed, replication,
+    Examined, Finding, Program, Weight, checklist, diagnose, lacks_quorum, replication,
 };
+use varve_survey::Seen;
 
 use super::Shown;
-use super::report::{metrics, metrics_of};
-use crate::cluster::members::{self, Seen};
+use super::report::metrics;
+use super::transport::VisitTransport;
 use crate::cluster::recorder::Sample;
 use crate::site::Site;
 use crate::web::answer::{Body, page, whole};
@@ -93,28 +92,26 @@ fn issues(findings: &[Finding], seen: &[Seen]) -> Vec<Issue> {
 
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
-    let seen = members::look(&visit.client, site.requires_tls(visit)).await?;
-    let metrics = join_all(seen.iter().map(|member| scrape(site, visit, member))).await;
-    let probed: Vec<_> = seen
-        .iter()
-        .zip(&metrics)
-        .map(|(seen, metrics)| seen.probed(metrics.as_ref()))
-        .collect();
-    let issues = issues(&findings(visit, &probed).await?, &seen);
-    let examined = Probed::examined(&probed);
+    let transport = VisitTransport::new(site, visit)?;
+    let survey = transport.survey();
+    let list = survey.list().await?;
+    let mut seen = Box::pin(survey.members(&list)).await;
+    seen.sort_by_cached_key(Seen::name);
+    let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
+    let issues = issues(&findings(visit, &examined).await?, &seen);
     let mut replication = replication(&examined);
     replication.retain(|finding| finding.weight == Weight::Good);
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
     let newest = newest.map(|status| status.raft_index).max().unwrap_or(0);
-    let here = seen.iter().find(|member| member.is_here);
-    let rows = seen.iter().zip(&examined);
+    let here = seen.iter().find(|it| transport.is_connected(&it.url));
     let overview = Overview {
         frame: site.frame(visit, Place::Overview, "Overview"),
         headline: headline(issues.len(), seen.len()),
         is_well: issues.is_empty(),
         here: here.map_or_default(Seen::name),
-        members: rows
-            .map(|(seen, examined)| row(seen, examined, newest))
+        members: seen
+            .iter()
+            .map(|it| row(it, transport.is_connected(&it.url), newest))
             .collect(),
         checklist: checklist(&examined),
         issues,
@@ -123,23 +120,13 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     Ok(page(StatusCode::OK, &overview))
 }
 
-async fn scrape(site: &Site, visit: &Visit, seen: &Seen) -> Option<Metrics> {
-    let text = if seen.is_here {
-        metrics(site, visit).await.ok()?
-    } else {
-        seen.status.as_ref().ok()?;
-        metrics_of(site, visit, &seen.member).await?
-    };
-    Some(Metrics::parse(&text))
-}
-
 /// The findings that need attention.
-async fn findings(visit: &Visit, probed: &[Probed<'_>]) -> Result<Vec<Finding>, Failure> {
-    let mut findings = if Probed::lacks_quorum(probed) {
-        diagnose_probed(probed, None, None)
+async fn findings(visit: &Visit, members: &[Examined<'_>]) -> Result<Vec<Finding>, Failure> {
+    let mut findings = if lacks_quorum(members) {
+        diagnose(members, None, None)
     } else {
         let alarms = alarms(visit).await?;
-        let mut findings = diagnose_probed(probed, alarms.as_deref().ok(), None);
+        let mut findings = diagnose(members, alarms.as_deref().ok(), None);
         findings.extend(alarms.err());
         findings
     };
@@ -175,7 +162,19 @@ fn headline(issues: usize, members: usize) -> String {
     }
 }
 
-fn row(member: &Seen, examined: &Examined<'_>, newest: u64) -> Row {
+fn role(seen: &Seen) -> &'static str {
+    match &seen.status {
+        Err(_) if seen.member.client_urls.is_empty() => "never started",
+        Err(failure) if !failure.cause.is_down() => "unknown",
+        Err(_) => "unreachable",
+        Ok(status) if status.leader == seen.member.id => "leader",
+        Ok(status) if status.is_learner => "learner",
+        Ok(_) => "follower",
+    }
+}
+
+fn row(member: &Seen, is_here: bool, newest: u64) -> Row {
+    let examined = &member.examined();
     let status = member.status.as_ref().ok();
     let known = |text: Option<String>| text.unwrap_or_else(|| "-".to_owned());
     let behind = status.map(|status| newest.saturating_sub(status.raft_applied_index));
@@ -193,13 +192,13 @@ fn row(member: &Seen, examined: &Examined<'_>, newest: u64) -> Row {
         });
     Row {
         name: member.name(),
-        is_here: member.is_here,
-        role: member.role(),
+        is_here,
+        role: role(member),
         answers: status.is_some(),
         program: program.map(|it| it.release()),
         version: status.filter(|_| !is_etcd).map(|it| it.version.clone()),
         quota: known(quota),
-        took: known(status.map(|_| time(member.took))),
+        took: known(member.round_trip.map(time)),
         behind: known(behind.map(|n| number(i64::try_from(n).unwrap_or(i64::MAX)))),
         size: known(status.map(|status| signed_size(status.db_size))),
         url: member.member.client_urls.join(" "),

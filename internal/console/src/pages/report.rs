@@ -1,20 +1,13 @@
 //! Fetches the members' reports with the signed-in user's token, and renders the fields that they share.
-use std::time::Duration;
-
-use futures_util::future::{join, join_all, select_ok};
 use serde::de::DeserializeOwned;
-use tokio::time::timeout;
-use varve_client::proto::etcdserverpb::{Member, MemberListRequest};
-use varve_diagnosis::reports::{for_member, key_bytes};
-use varve_diagnosis::{name_of, usable_urls};
+use varve_diagnosis::reports::key_bytes;
+use varve_survey::{HttpError, Reply};
 
+use super::transport::VisitTransport;
 use crate::site::Site;
 use crate::text::bytes::{Markup, key, plain};
 use crate::web::failure::Failure;
 use crate::web::visit::Visit;
-
-/// How long a page waits for the report of another member.
-const MEMBER_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Why a report is unavailable.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,27 +34,15 @@ pub(crate) struct Coverage {
     pub(crate) gaps: Vec<String>,
 }
 
-fn token(visit: &Visit) -> Result<Option<&str>, Failure> {
-    let token = visit.session.as_ref().map(|session| session.token.to_str());
-    token.transpose().map_err(|_| Failure::SignIn)
-}
-
-fn parse<T: DeserializeOwned>(
-    path: &str,
-    response: Result<String, (u16, String)>,
-) -> Result<T, Absent> {
-    let failed = |cause: &str| {
-        let name = path.split('?').next().unwrap_or_default();
-        Absent::Failed(format!(
+fn absent(path: &str, (status, reason): HttpError) -> Absent {
+    let name = path.split('?').next().unwrap_or_default();
+    match status {
+        Some(403) => Absent::Denied,
+        Some(404) => Absent::Unsupported,
+        _ => Absent::Failed(format!(
             "Failed to read {name}: {}.",
-            plain(cause.trim_end().as_bytes())
-        ))
-    };
-    match response {
-        Ok(json) => serde_json::from_str(&json).map_err(|error| failed(&error.to_string())),
-        Err((403, _)) => Err(Absent::Denied),
-        Err((404, _)) => Err(Absent::Unsupported),
-        Err((_, reason)) => Err(failed(&reason)),
+            plain(reason.trim_end().as_bytes())
+        )),
     }
 }
 
@@ -71,10 +52,12 @@ pub(crate) async fn fetch<T: DeserializeOwned>(
     visit: &Visit,
     path: &str,
 ) -> Result<Result<T, Absent>, Failure> {
-    match site.source.report(path, token(visit)?).await {
-        Err((401, _)) => Err(Failure::SignIn),
-        response => Ok(parse(path, response)),
-    }
+    let report = match site.source.report(path, visit.token()?).await {
+        Ok(body) => Reply::new(body).json(),
+        Err((401, _)) => return Err(Failure::SignIn),
+        Err((status, reason)) => Err((Some(status), reason)),
+    };
+    Ok(report.map_err(|error| absent(path, error)))
 }
 
 /// The connected member's metrics. A URL that serves only gRPC has them as a report.
@@ -87,84 +70,46 @@ pub(crate) async fn metrics(site: &Site, visit: &Visit) -> Result<String, Failur
     report.map_err(|_| Failure::Unavailable(format!("Failed to read metrics: {cause}.")))
 }
 
-/// Another member's metrics, if it runs Varve and the user may read them.
-pub(crate) async fn metrics_of(site: &Site, visit: &Visit, member: &Member) -> Option<String> {
-    member.client_urls.first()?;
-    fetch_from(site, visit, member, "/varve/metrics", token(visit).ok()?)
-        .await
-        .ok()
-}
-
-/// Uses the first of the member's URLs that provides the report. It must have one.
-async fn fetch_from<T: DeserializeOwned>(
-    site: &Site,
-    visit: &Visit,
-    member: &Member,
-    path: &str,
-    token: Option<&str>,
-) -> Result<T, Absent> {
-    // Several members may advertise one URL.
-    let path = &for_member(path, member.id);
-    let urls = match usable_urls(member, site.requires_tls(visit)) {
-        Ok(urls) => urls.into_iter(),
-        Err(why) => return parse(path, Err((502, why))),
-    };
-    let first = select_ok(urls.map(|url| site.source.member_report(url, path, token)));
-    let response = match timeout(MEMBER_TIMEOUT, first).await {
-        Ok(response) => response.map(|(json, _)| json),
-        Err(_) => Err((504, "request timed out".to_owned())),
-    };
-    parse(path, response)
-}
-
 /// Fetches a report from every member. If none provides it, returns the connected member's reason.
 pub(crate) async fn gather<T: DeserializeOwned>(
     site: &Site,
     visit: &Visit,
     path: &str,
 ) -> Result<Result<Gathered<T>, Absent>, Failure> {
-    let (token, mut gaps) = (token(visit)?, Vec::new());
-    let list = Box::pin(visit.client.member_list(MemberListRequest {
-        linearizable: false,
-    }))
-    .await;
-    if let Err(error) = &list {
-        gaps.push(format!(
-            "Other members are not included. Failed to list them: {error}."
-        ));
-    }
-    let list = list.unwrap_or_default();
-    let id = list.header.map_or(0, |header| header.member_id);
-    let (here, mut others): (Vec<_>, Vec<_>) =
-        list.members.into_iter().partition(|member| member.id == id);
-    // A member that has never started has no clients.
-    others.retain(|member| !member.client_urls.is_empty());
-    let remote = join_all(
-        others
-            .iter()
-            .map(|member| fetch_from::<T>(site, visit, member, path, token)),
-    );
-    let (local, remote) = join(fetch::<T>(site, visit, path), remote).await;
-    let local = match local? {
-        Err(absent) if remote.iter().all(Result::is_err) => return Ok(Err(absent)),
-        local => local,
+    let (transport, mut gaps) = (VisitTransport::new(site, visit)?, Vec::new());
+    let survey = transport.survey();
+    let asked = match Box::pin(survey.ask::<T>(path)).await {
+        Ok(asked) => asked,
+        Err(error) => {
+            gaps.push(format!(
+                "Other members are not included. Failed to list them: {error}."
+            ));
+            Box::pin(survey.ask_endpoints(path)).await
+        }
     };
-    let mut outcomes: Vec<_> = others.iter().map(name_of).zip(remote).collect();
-    outcomes.push((
-        here.first()
-            .map_or_else(|| "this member".to_owned(), name_of),
-        local,
-    ));
-    outcomes.sort_by(|a, b| a.0.cmp(&b.0));
+    let mut responses = asked.responses;
+    let local = responses.iter().find(|it| transport.is_connected(&it.url));
+    match local.map(|it| &it.report) {
+        Some(Err((Some(401), _))) => return Err(Failure::SignIn),
+        Some(Err(error)) if responses.iter().all(|it| it.report.is_err()) => {
+            return Ok(Err(absent(path, error.clone())));
+        }
+        _ => {}
+    }
+    responses.sort_by(|a, b| a.member.cmp(&b.member));
     let mut reports = Vec::new();
-    for (name, outcome) in outcomes {
-        let name = plain(name.as_bytes());
-        let reason = match outcome {
+    for response in responses {
+        let name = if transport.is_connected(&response.member) {
+            "this member".to_owned()
+        } else {
+            plain(response.member.as_bytes())
+        };
+        let reason = match response.report.map_err(|error| absent(path, error)) {
             Ok(report) => {
                 reports.push((name, report));
                 continue;
             }
-            Err(Absent::Unsupported) => "It runs etcd or an older Varve release.".to_owned(),
+            Err(Absent::Unsupported) => "It runs etcd.".to_owned(),
             Err(Absent::Denied) => "It denied permission.".to_owned(),
             Err(Absent::Failed(text)) => format!("{text} Check its health on the overview."),
         };

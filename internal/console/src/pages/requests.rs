@@ -1,10 +1,8 @@
 //! What was asked since the server's start, how long it took, and which requests were slow.
 use std::cmp::Reverse;
-use std::time::{Duration, SystemTime};
 
 use askama::Template;
 use http::StatusCode;
-use varve_client::proto::etcdserverpb::AuthUserListRequest;
 use varve_diagnosis::Metrics;
 use varve_diagnosis::reports::{SlowEntry, SlowLog};
 use varve_diagnosis::units::{number, size, time};
@@ -12,7 +10,6 @@ use varve_diagnosis::units::{number, size, time};
 use super::Shown;
 use super::report::{Absent, Caller, Coverage, Gathered, gather, metrics};
 use crate::cluster::pulse::{MethodTimes, by_method};
-use crate::cluster::source::SlowRequest;
 use crate::site::Site;
 use crate::text::bytes::{Markup, key};
 use crate::text::units::{count, micros, timestamp};
@@ -31,12 +28,10 @@ struct Requests {
     slow: SlowList,
 }
 
-/// The slow requests, in as much detail as the server and the user's role allow.
+/// The slow requests, if the server and the user's role allow them.
 enum SlowList {
     /// The threshold and the entries of `/varve/slow`.
     Detailed(String, Vec<(Caller, Detail)>, Coverage),
-    /// From `Source::slow_requests`.
-    Basic(Vec<Slow>),
     /// The reason why there is no list.
     Unavailable(String),
 }
@@ -61,14 +56,6 @@ struct Row {
     most: String,
 }
 
-struct Slow {
-    ago: String,
-    method: &'static str,
-    took: String,
-    sizes: String,
-    client: String,
-}
-
 /// Shows the page.
 pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let metrics = metrics(site, visit).await?;
@@ -84,9 +71,7 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
 }
 
 async fn slow_list(site: &Site, visit: &Visit) -> Result<SlowList, Failure> {
-    let denied =
-        || SlowList::Unavailable("Viewing slow requests requires the root role.".to_owned());
-    match gather::<SlowLog>(site, visit, "/varve/slow").await? {
+    let reason = match gather::<SlowLog>(site, visit, "/varve/slow").await? {
         Ok(Gathered { reports, coverage }) => {
             let (mut threshold, mut entries) = (u64::MAX, Vec::new());
             for (member, log) in &reports {
@@ -101,27 +86,13 @@ async fn slow_list(site: &Site, visit: &Visit) -> Result<SlowList, Failure> {
                 coverage,
             ));
         }
-        Err(Absent::Denied) => return Ok(denied()),
-        Err(Absent::Failed(text)) => return Ok(SlowList::Unavailable(text)),
-        Err(Absent::Unsupported) => {}
-    }
-    let Some(slow) = site.source.slow_requests() else {
-        let text = "Slow requests are not available here. See the server log.";
-        return Ok(SlowList::Unavailable(text.to_owned()));
+        Err(Absent::Denied) => "Viewing slow requests requires the root role.".to_owned(),
+        Err(Absent::Failed(text)) => text,
+        Err(Absent::Unsupported) => {
+            "Slow requests are not available here. See the server log.".to_owned()
+        }
     };
-    // The source does not check permissions. Listing users requires the root role too.
-    if visit
-        .client
-        .user_list(AuthUserListRequest {})
-        .await
-        .is_err()
-    {
-        return Ok(denied());
-    }
-    let now = SystemTime::now();
-    Ok(SlowList::Basic(
-        slow.into_iter().map(|one| told(one, now)).collect(),
-    ))
+    Ok(SlowList::Unavailable(reason))
 }
 
 fn detail(member: &str, entry: &SlowEntry) -> (Caller, Detail) {
@@ -173,19 +144,4 @@ fn seconds(seconds: f64) -> String {
 )]
 fn whole(count: f64) -> String {
     number(count as i64)
-}
-
-fn told(slow: SlowRequest, now: SystemTime) -> Slow {
-    let ago = now.duration_since(slow.at).unwrap_or_default();
-    Slow {
-        ago: time(Duration::from_secs(ago.as_secs().max(1))),
-        method: slow.method,
-        took: time(slow.took),
-        sizes: format!(
-            "{} / {}",
-            size(slow.request_bytes as u64),
-            size(slow.response_bytes as u64)
-        ),
-        client: slow.client.unwrap_or_default(),
-    }
 }

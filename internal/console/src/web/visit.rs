@@ -48,6 +48,12 @@ impl Visit {
         }
     }
 
+    /// The signed-in user's auth token.
+    pub(crate) fn token(&self) -> Result<Option<&str>, Failure> {
+        let token = self.session.as_ref().map(|session| session.token.to_str());
+        token.transpose().map_err(|_| Failure::SignIn)
+    }
+
     /// The sign-in page, which then returns to this one.
     pub(crate) fn sign_in_link(&self) -> String {
         format!("sign-in?next={}", parameter(self.target.as_bytes()))

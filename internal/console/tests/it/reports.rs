@@ -1,12 +1,11 @@
 //! The views that use a member's reports, the history of deleted keys, and the charts' history.
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
 
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use varve_client::delete;
 use varve_client::proto::etcdserverpb::CompactionRequest;
-use varve_console::{Console, Options, SlowRequest, Source, Told, serve};
+use varve_console::{Console, Options, Source, Told, serve};
 
 use crate::data::{INCIDENT_VIEWS, ask_for_users, stage_incident};
 use crate::server::Server;
@@ -148,17 +147,6 @@ impl Source for Basic {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async { Ok("etcd_debugging_mvcc_keys_total 7\n".to_owned()) })
     }
-
-    fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        Some(vec![SlowRequest {
-            at: SystemTime::now(),
-            method: "Range",
-            took: Duration::from_secs(1),
-            request_bytes: 1,
-            response_bytes: 1,
-            client: Some("<img>client".to_owned()),
-        }])
-    }
 }
 
 /// A source that gives the same response for every report.
@@ -167,10 +155,6 @@ struct Fixed(Result<String, (u16, String)>);
 impl Source for Fixed {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async { Ok(String::new()) })
-    }
-
-    fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        None
     }
 
     fn report<'a>(
@@ -209,7 +193,7 @@ async fn pages_fall_back_or_name_the_cause_without_a_report() {
         ("load", 404, "does not provide /varve/load"),
         ("watchers", 404, "does not provide /varve/watchers"),
         ("space", 200, "Sizes are estimated"),
-        ("requests", 200, "<img>client"),
+        ("requests", 200, "Slow requests are not available"),
         ("key?key=app/a", 200, "Revision 2"),
         (
             "undo?key=app/a&revision=1&delete_new=on",

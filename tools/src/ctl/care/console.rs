@@ -10,7 +10,8 @@ use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Config};
-use varve_console::{AccessToken, Options, SlowRequest, Source, Told, serve_with_token};
+use varve_console::{AccessToken, Options, Source, Told, serve_with_token};
+use varve_survey::Transport as _;
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
@@ -97,8 +98,8 @@ impl Source for Connection {
         })
     }
 
-    fn slow_requests(&self) -> Option<Vec<SlowRequest>> {
-        None
+    fn endpoints(&self) -> Vec<String> {
+        self.endpoints.clone()
     }
 
     fn report<'a>(

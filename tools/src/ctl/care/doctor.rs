@@ -18,13 +18,14 @@ use varve_client::proto::etcdserverpb::{
 use varve_client::{Client, Code};
 use varve_diagnosis::failure::{Cause, Refusal};
 use varve_diagnosis::{
-    Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, Probed, checklist,
-    diagnose_probed, own_urls, unassessed_disks,
+    Examined, Finding, Metrics, NO_LEADER_SEEN, PROMOTE_STANDBY, checklist, diagnose, lacks_quorum,
+    unassessed_disks,
 };
 use varve_proto::rpc::RpcError;
+use varve_survey::urls::own_urls;
+use varve_survey::{Seen, Transport as _};
 
-use super::survey::{self, Seen};
-use crate::ctl::context::Context;
+use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
 use clusters::Servers;
@@ -49,7 +50,9 @@ impl Doctor {
         let http = Http::new(&context.global)?;
         let anonymous = context.anonymous_client()?;
         let look = async {
-            let (client, list) = match survey::members(&client).await {
+            let mut survey = context.survey(&client, &http)?;
+            let list;
+            (survey.clients.user, list) = match checked(&client, survey.list().await) {
                 Ok(list) => (client.clone(), list),
                 Err(failure) if is_login_failure(&failure) => {
                     log_in_elsewhere(&client, &anonymous, &http)
@@ -58,8 +61,8 @@ impl Doctor {
                 }
                 Err(failure) => return Err(failure),
             };
-            let seen = survey::look(context, &client, &http, &list).await;
-            Ok((client, seen))
+            let seen = survey.members(&list).await;
+            Ok((survey.clients.user, seen))
         };
         let (servers, looked) =
             futures_util::join!(Box::pin(Servers::query(context, &http)), Box::pin(look));
@@ -80,9 +83,8 @@ impl Doctor {
             Err(failure) if self.users == 0 => return Err(failure),
             Err(failure) => return report_without_login(context, &anonymous, failure).await,
         };
-        let probed: Vec<_> = seen.iter().map(Seen::probed).collect();
-        let examined = Probed::examined(&probed);
-        let has_quorum = !Probed::lacks_quorum(&probed);
+        let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
+        let has_quorum = !lacks_quorum(&examined);
         let alarms = alarms(&client, &examined).await;
         let skipped = scans::skipped(&examined, context.global.command_timeout);
         let (space, space_findings) = if self.keys == 0 || skipped.is_some() {
@@ -90,11 +92,7 @@ impl Doctor {
         } else {
             space::check(context, &client, &http, &seen, self.keys).await
         };
-        findings.extend(diagnose_probed(
-            &probed,
-            alarms.as_deref().ok(),
-            space.as_ref(),
-        ));
+        findings.extend(diagnose(&examined, alarms.as_deref().ok(), space.as_ref()));
         findings.extend(servers.unchecked(&seen));
         findings.extend(seen.iter().filter_map(bypassed));
         let mut report = Report::new(findings, &examined);
@@ -166,7 +164,8 @@ async fn log_in_elsewhere(
     anonymous: &Client,
     http: &Http,
 ) -> Option<(Client, MemberListResponse)> {
-    let listed = survey::members(anonymous).await.unwrap_or_default();
+    let listed = anonymous.member_list(MemberListRequest::default()).await;
+    let listed = checked(anonymous, listed).unwrap_or_default();
     let mut urls = client.endpoints();
     urls.extend(
         listed

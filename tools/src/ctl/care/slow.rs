@@ -8,7 +8,7 @@ use serde_json::json;
 use varve_diagnosis::reports::{SlowEntry, SlowLog};
 use varve_diagnosis::units::{size, time};
 
-use super::gather::{OnMember, Section, Selection};
+use super::reports::{OnMember, Section, Selection};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::text::{line, word};

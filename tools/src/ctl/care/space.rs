@@ -9,7 +9,7 @@ use serde_json::json;
 use varve_diagnosis::reports::{self, LimitUse, PrefixSpace};
 use varve_diagnosis::units::{size, size_per_second};
 
-use super::gather::{MemberReport, Section, Selection, prefix_cell};
+use super::reports::{MemberReport, Section, Selection, prefix_cell};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Columns;

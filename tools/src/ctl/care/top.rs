@@ -5,14 +5,12 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use serde::{Serialize, Serializer};
 use serde_json::json;
-use varve_client::Client;
 use varve_diagnosis::failure::Cause;
 use varve_diagnosis::{Bucket, Metrics};
+use varve_survey::{Identity, Seen, Survey};
 use varve_syntax::human_bytes;
 
-use super::roster::{Identity, Roster};
-use super::survey::{self, Seen};
-use crate::ctl::context::Context;
+use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
 use crate::ctl::output::text::line;
@@ -50,17 +48,17 @@ impl Drop for Screen {
 impl Top {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
         let is_json = context.form.format == Format::Json;
-        let clients = [context.anonymous_client()?, context.client()?];
-        let http = Http::new(&context.global)?;
+        let (client, http) = (context.client()?, Http::new(&context.global)?);
+        let survey = context.survey(&client, &http)?;
         let screen = (!is_json && std::io::stdout().is_terminal()).then(Screen::open);
         let screen = screen.transpose()?;
-        let mut before = look(context, &clients, &http).await?;
+        let mut before = look(&survey).await?;
         loop {
             tokio::select! {
                 interrupted = tokio::signal::ctrl_c() => return Ok(interrupted?),
                 () = tokio::time::sleep(self.interval) => {}
             }
-            let now = look(context, &clients, &http).await?;
+            let now = look(&survey).await?;
             let seconds = now.at.duration_since(before.at).as_secs_f64();
             let rows = rows(&before, &now, seconds);
             if screen.is_none() && !now.warnings.is_empty() {
@@ -92,24 +90,22 @@ struct Look {
     warnings: String,
 }
 
-async fn look(context: &Context, clients: &[Client; 2], http: &Http) -> Result<Look, Failure> {
-    let (client, mut roster) = (&clients[1], Roster::default());
+async fn look(survey: &Survey<'_>) -> Result<Look, Failure> {
     let failure = |what: &str, error| {
         let text = format!("failed to list the members of {what}: {error}");
         Failure::new(Exit::Error, text)
     };
-    let endpoints = &context.global.endpoints;
-    let rejected = roster.add_endpoints(clients, http, endpoints).await;
-    if let Some((endpoint, error)) = rejected.into_iter().next() {
+    let mut roster = survey.roster().await;
+    if let Some((endpoint, error)) = roster.rejected.first().cloned() {
         return Err(failure(&endpoint, error));
     }
     // Logs in, waits for any endpoint, and explains why none responds.
-    let added = roster.add(survey::members(client).await?);
+    let added = roster.add(checked(&survey.clients.user, survey.list().await)?);
     added.map_err(|error| failure("an endpoint", error))?;
     let warning = |text| line(&format!("Warning: {text}")) + "\n";
     Ok(Look {
         warnings: roster.warnings().map(warning).collect(),
-        seen: survey::look(context, client, http, &roster.list).await,
+        seen: survey.members(&roster.list).await,
         at: Instant::now(),
     })
 }
@@ -243,6 +239,8 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
     let memory = metrics
         .sum("process_resident_memory_bytes")
         .map(|b| b as i64);
+    // The endpoint has reached the member, but its clients may use another cluster.
+    let misdirected = (member.bypassed.as_ref()).filter(|it| it.cause == Cause::OtherCluster);
     Row {
         member: member.name(),
         role,
@@ -250,17 +248,14 @@ fn row(member: &Seen, before: &Metrics, seconds: f64, newest: u64) -> Row {
         gets_per_second: known[1],
         txns_per_second: known[2],
         others_per_second: others,
-        rtt_seconds: member.answers_in.map(|took| took.as_secs_f64()),
+        rtt_seconds: member.round_trip.map(|took| took.as_secs_f64()),
         fsync_p99: p99("etcd_disk_wal_fsync_duration_seconds"),
         commit_p99: p99("etcd_disk_backend_commit_duration_seconds"),
         lag_entries: status.map(|status| newest.saturating_sub(status.raft_applied_index)),
         database_bytes: status.map(|status| size(status.db_size)),
         memory_bytes: memory.map(size),
         cpu_cores: per_second("process_cpu_seconds_total", ""),
-        error: member
-            .status
-            .as_ref()
-            .err()
+        error: (member.status.as_ref().err().or(misdirected))
             .map(|failure| &failure.text)
             .or(member.reply.as_ref().err())
             .cloned(),

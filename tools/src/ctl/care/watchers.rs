@@ -8,7 +8,7 @@ use varve_client::range_prefix;
 use varve_diagnosis::reports::{self, WatcherLag, key_bytes};
 use varve_diagnosis::units::{size, time};
 
-use super::gather::{OnMember, Section, Selection};
+use super::reports::{OnMember, Section, Selection};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::output::Columns;

@@ -7,8 +7,8 @@ use varve_client::{Client, Error};
 use varve_diagnosis::units::signed_size;
 use varve_diagnosis::{Metrics, is_nearly_full};
 use varve_proto::rpc::RpcError;
+use varve_survey::Seen;
 
-use crate::ctl::care::survey::{self, Seen};
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
@@ -41,7 +41,8 @@ fn quota(status: &StatusResponse, metrics: &Metrics) -> Option<i64> {
 pub(super) async fn ensure_full(context: &Context, client: &Client) -> Result<(), Failure> {
     let request = MemberListRequest::default();
     let list = checked(client, client.member_list(request).await)?;
-    let members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
+    let http = Http::new(&context.global)?;
+    let members = context.survey(client, &http)?.members(&list).await;
     let mut unknown = Vec::new();
     for seen in members {
         let status = seen.status.as_ref().ok();
@@ -77,7 +78,8 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     let compaction = async |client: Client| compact(&client, header.revision).await;
     checked(client, context.scan(client, compaction).await)?;
     // From here, an advertised URL may lead nowhere, or to another cluster.
-    let mut members = survey::look(context, client, &Http::new(&context.global)?, &list).await;
+    let http = Http::new(&context.global)?;
+    let mut members = context.survey(client, &http)?.members(&list).await;
     members.sort_by_key(|seen| seen.member.is_learner);
     let mut failed = Vec::new();
     // A member without client URLs has never started.

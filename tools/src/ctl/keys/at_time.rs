@@ -1,13 +1,12 @@
 //! `--at-time`: the revision that a store had at a time.
 //!
 //! Each Varve member samples the revision every second, and rejects a time at which it was not current.
-use futures_util::StreamExt as _;
-use futures_util::stream::FuturesUnordered;
 use serde::Deserialize;
+use varve_survey::Preference;
 
-use super::members::Members;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
+use crate::ctl::http::Http;
 use crate::ctl::output::text;
 use crate::flags::time::PointInTime;
 
@@ -20,23 +19,16 @@ struct Found {
 /// Returns the first revision that any member reports for a time: `2026-12-24T18:00:00Z`, or `-10m` from now.
 pub(super) async fn revision_at(context: &Context, when: &str) -> Result<i64, Failure> {
     let path = format!("/varve/revision?{}", query(when)?);
-    let (client, timeout) = (context.client()?, context.global.command_timeout);
-    let members = Box::pin(Members::find(context, &client, timeout)).await?;
-    let (members, path) = (&members, &path);
-    let mut failures = Vec::new();
-    // Only the given endpoints are known to lead to the intended cluster, so they come first.
-    for urls in [members.given, &members.urls[members.given.len()..]] {
-        let mut lookups: FuturesUnordered<_> = (urls.iter())
-            .map(|url| async move { (url, members.report::<Found>(url, path).await) })
-            .collect();
-        while let Some((url, found)) = lookups.next().await {
-            match found {
-                Ok(found) => return Ok(found.revision),
-                Err((_, reason)) => failures.push(format!("{url}: {reason}")),
-            }
-        }
-    }
-    failures.sort();
+    let (client, http) = (context.client()?, Http::new(&context.global)?);
+    let mut survey = context.survey(&client, &http)?;
+    survey.preference = Preference::Endpoint;
+    let errors = match Box::pin(survey.ask_any::<Found>(&path)).await {
+        Ok(found) => return Ok(found.revision),
+        Err(errors) => errors.into_iter(),
+    };
+    let failures: Vec<_> = errors
+        .map(|(url, (_, reason))| format!("{url}: {reason}"))
+        .collect();
     let failures = text::line(&failures.join("; "));
     Err(Failure::new(
         Exit::Error,

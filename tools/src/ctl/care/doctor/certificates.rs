@@ -2,11 +2,11 @@
 use std::time::SystemTime;
 
 use varve_diagnosis::{Finding, check_expiry};
+use varve_survey::Seen;
 use varve_tls::directory::expiry;
 use x509_parser::parse_x509_certificate;
 
 use super::report::Report;
-use crate::ctl::care::survey::Seen;
 use crate::ctl::failure::Failure;
 use crate::ctl::line::global::Global;
 

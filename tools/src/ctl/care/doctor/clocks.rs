@@ -2,9 +2,9 @@
 use std::time::Duration;
 
 use varve_diagnosis::Finding;
+use varve_survey::Seen;
 
 use super::report::Report;
-use crate::ctl::care::survey::Seen;
 
 /// The clocks of HTTP have whole seconds, and an answer takes its time.
 const CLOCK_SECONDS: u64 = 2;

@@ -6,14 +6,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use varve_client::Client;
 use varve_client::proto::etcdserverpb::Member;
-use varve_console::probe::proves_quorum;
 use varve_diagnosis::failure::{Cause, Failure as Failed};
-use varve_diagnosis::{Finding, Metrics, name_of, own_urls};
+use varve_diagnosis::{Finding, Metrics, name_of};
+use varve_survey::probe::{self, proves_quorum};
+use varve_survey::urls::{address, own_urls};
+use varve_survey::{Clients, Seen, Transport as _};
 
-use crate::ctl::care::roster::{list_members, request};
-use crate::ctl::care::survey::{Seen, address, status_of};
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
 use crate::ctl::http::Http;
@@ -286,8 +285,8 @@ impl View {
 struct Server<'a> {
     url: String,
     is_given: bool,
-    /// Without and with credentials. Each server has its own token, because one cluster's is not valid in another.
-    clients: [Client; 2],
+    /// Each server has its own token, because one cluster's is not valid in another.
+    clients: Clients,
     context: &'a Context,
     http: &'a Http,
 }
@@ -302,10 +301,10 @@ impl<'a> Server<'a> {
         Ok(Self {
             url: url.to_owned(),
             is_given,
-            clients: [
-                context.anonymous_client()?.at(url)?,
-                context.client()?.at(url)?,
-            ],
+            clients: Clients {
+                anonymous: context.anonymous_client()?.at(url)?,
+                user: context.client()?.at(url)?,
+            },
             context,
             http,
         })
@@ -313,10 +312,11 @@ impl<'a> Server<'a> {
 
     async fn view(&self) -> Result<View, Unidentified> {
         // Logging in needs quorum, so the first attempt has no credentials.
+        let timeouts = self.context.probe_timeouts();
         let status = async {
-            match status_of(self.context, &self.clients[0]).await {
+            match probe::status(&self.clients.anonymous, timeouts).await {
                 Err(failure) if matches!(failure.cause, Cause::LoginRejected | Cause::Unknown) => {
-                    status_of(self.context, &self.clients[1]).await
+                    probe::status(&self.clients.user, timeouts).await
                 }
                 outcome => outcome,
             }
@@ -335,7 +335,7 @@ impl<'a> Server<'a> {
             error,
             member_id: scraped_id,
         })?;
-        let list = list_members(&self.clients).await;
+        let list = self.clients.member_list().await;
         let header = status.header.unwrap_or_default();
         // Behind a load balancer, each response can come from another member.
         let list = list.ok().filter(|list| {
@@ -367,7 +367,9 @@ impl<'a> Server<'a> {
 
     async fn recheck(&self, view: &mut View) {
         if view.identity.leader != 0 {
-            let read = request(&self.clients, async |client| client.get("health").await);
+            let read = self
+                .clients
+                .request(|client| async move { client.get("health").await });
             view.has_quorum = proves_quorum(read.await.err());
         }
         let again = self.view().await.ok();

@@ -6,9 +6,9 @@ use varve_client::Client;
 use varve_client::proto::etcdserverpb::{HashKvRequest, ResponseHeader};
 use varve_diagnosis::Finding;
 use varve_diagnosis::remedy::Remedy;
+use varve_survey::Seen;
 
 use super::report::Report;
-use crate::ctl::care::survey::Seen;
 use crate::ctl::failure::words;
 
 pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, report: &mut Report) {

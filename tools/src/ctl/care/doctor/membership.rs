@@ -7,10 +7,9 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::StatusRequest;
+use varve_client::proto::etcdserverpb::{MemberListRequest, StatusRequest};
 use varve_diagnosis::Finding;
-
-use crate::ctl::care::survey::{self, Seen};
+use varve_survey::Seen;
 
 const CATCH_UP: Duration = Duration::from_millis(500);
 
@@ -48,7 +47,11 @@ impl View {
 }
 
 async fn list(client: &Client) -> Option<List> {
-    let members = survey::members(client).await.ok()?.members;
+    let members = client
+        .member_list(MemberListRequest::default())
+        .await
+        .ok()?
+        .members;
     let entries = members.into_iter().map(|mut member| {
         let role = if member.is_learner {
             "learner"

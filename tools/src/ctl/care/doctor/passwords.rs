@@ -5,8 +5,8 @@ use varve_client::proto::etcdserverpb::AuthUserListRequest;
 use varve_diagnosis::Finding;
 use varve_diagnosis::failure::Cause;
 use varve_diagnosis::remedy::{Remedy, Subject};
+use varve_survey::Seen;
 
-use crate::ctl::care::survey::Seen;
 use crate::ctl::failure::words;
 use crate::ctl::login::{Login, try_login};
 
@@ -86,7 +86,7 @@ async fn check_member(
                     "Anyone can log in as this user. A password that was set through Varve 0.2 or earlier is empty on \
                      the members that ran etcd 3.4 at the time.",
                 )
-                .step("Upgrade every Varve member, then set the password again with `varvectl user passwd`."),
+                .step("Set the password again with `varvectl user passwd`."),
             ),
             Ok(Login::Rejected | Login::AuthDisabled) => {}
             Err(why) => {

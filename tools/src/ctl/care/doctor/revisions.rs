@@ -6,8 +6,8 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::StatusRequest;
 use varve_diagnosis::{Finding, Metrics};
+use varve_survey::{Seen, Transport as _};
 
-use crate::ctl::care::survey::Seen;
 use crate::ctl::http::Http;
 
 #[derive(Debug)]

@@ -12,8 +12,8 @@ use varve_diagnosis::prefixes::{self, group_of, merge_small};
 use varve_diagnosis::remedy::Remedy;
 use varve_diagnosis::reports::{Space, key_bytes};
 use varve_diagnosis::units::{size, size_per_second};
+use varve_survey::{Seen, Transport as _};
 
-use crate::ctl::care::survey::Seen;
 use crate::ctl::context::Context;
 use crate::ctl::http::Http;
 use crate::go_text::go_quoted;
@@ -68,7 +68,8 @@ pub(super) async fn check(
 ) -> (Option<Space>, Vec<Finding>) {
     let mut findings = Vec::new();
     for endpoint in endpoints(context, seen) {
-        match http.report::<Space>(endpoint, "/varve/space").await {
+        let reply = http.report(endpoint, "/varve/space").await;
+        match reply.and_then(|reply| reply.json::<Space>()) {
             Ok(space) => {
                 let findings = describe_report(&space);
                 return (Some(space), findings);

@@ -10,11 +10,11 @@ use futures_util::future::join_all;
 use varve_archive::format_time;
 use varve_client::Client;
 use varve_diagnosis::reports::{Change, Changes};
+use varve_survey::{HttpError, Preference, Response, Survey};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
-use crate::ctl::http::HttpError;
-use crate::ctl::keys::members::Members;
+use crate::ctl::http::Http;
 use crate::ctl::output::{tell, text};
 use crate::go_text::go_quoted;
 
@@ -29,13 +29,22 @@ pub(super) async fn find(
     revisions: &[i64],
 ) -> Result<BTreeMap<i64, Change>, Failure> {
     let mut found = BTreeMap::<i64, Change>::new();
-    if revisions.is_empty() {
+    let paths: Vec<_> = revisions.chunks(REVISIONS_PER_REQUEST).map(path).collect();
+    let Some((first, rest)) = paths.split_first() else {
         return Ok(found);
-    }
+    };
     let timeout = TIMEOUT.min(context.global.command_timeout);
-    let members = &Members::find(context, client, timeout).await?;
-    let urls = members.urls.iter();
-    let queries = urls.map(|url| async move { (url, query(members, url, revisions).await) });
+    let http = Http::new(&context.global)?.with_timeout(timeout);
+    let survey = &Survey {
+        preference: Preference::Endpoint,
+        ..context.survey(client, &http)?.with_timeout(timeout)
+    };
+    let asked = match Box::pin(survey.ask(first)).await {
+        Ok(asked) => asked,
+        Err(_) => Box::pin(survey.ask_endpoints(first)).await,
+    };
+    let queries = (asked.responses.iter())
+        .map(|it| async move { (&it.url, complete(survey, it, rest).await) });
     let mut failures = Vec::new();
     for (url, changes) in join_all(queries).await {
         match changes {
@@ -56,16 +65,20 @@ pub(super) async fn find(
     Ok(found)
 }
 
-async fn query(
-    members: &Members<'_>,
-    url: &str,
-    revisions: &[i64],
+fn path(revisions: &[i64]) -> String {
+    let revisions: Vec<_> = revisions.iter().map(i64::to_string).collect();
+    format!("/varve/changes?revisions={}", revisions.join(","))
+}
+
+/// The changes in a member's `first` response, followed by those at `paths`.
+async fn complete(
+    survey: &Survey<'_>,
+    first: &Response<Changes>,
+    paths: &[String],
 ) -> Result<Vec<Change>, HttpError> {
-    let mut changes = Vec::new();
-    for revisions in revisions.chunks(REVISIONS_PER_REQUEST) {
-        let revisions: Vec<_> = revisions.iter().map(i64::to_string).collect();
-        let path = format!("/varve/changes?revisions={}", revisions.join(","));
-        changes.extend(members.report::<Changes>(url, &path).await?.changes);
+    let mut changes = first.report.clone()?.changes;
+    for path in paths {
+        changes.extend(survey.ask_again(first, path).await?.changes);
     }
     Ok(changes)
 }

@@ -2,9 +2,9 @@ use std::time::SystemTime;
 
 use varve_client::proto::etcdserverpb::{Member, StatusResponse};
 use varve_diagnosis::Metrics;
+use varve_survey::Reply;
 
 use super::*;
-use crate::ctl::http::Reply;
 
 /// What is found of a member whose answer came at `received` and said `date`.
 fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
@@ -16,7 +16,7 @@ fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
         url: String::new(),
         bypassed: None,
         status: Ok(StatusResponse::default()),
-        answers_in: None,
+        round_trip: None,
         reply: Ok(Reply {
             date: Some(httpdate::fmt_http_date(date)),
             received,

@@ -1,0 +1,29 @@
+//! Finds and queries the members of a cluster, for `varvectl` and the web console.
+//!
+//! **This crate is internal to Varve.** It can change in any release.
+//!
+//! [`Survey::members`] gets each member's status and metrics, and [`Survey::ask`] gets one of its `/varve/` reports.
+//! Both follow these rules:
+//!
+//! 1. A member is reached at its client URLs, or at an endpoint that leads to it, such as a forwarded port.
+//! 2. If the user chose TLS, no request goes to a plaintext URL that is not an endpoint.
+//! 3. A response counts only if it comes from the intended member of the intended cluster.
+//! 4. A member that does not respond stays in the result, with the cause.
+#![forbid(unsafe_code)]
+#![allow(missing_docs, reason = "only the other Varve crates use these items")]
+
+mod ask;
+mod clients;
+mod members;
+pub mod probe;
+mod roster;
+mod survey;
+mod transport;
+pub mod urls;
+
+pub use ask::{Response, Responses};
+pub use clients::Clients;
+pub use members::Seen;
+pub use roster::{Identity, Roster};
+pub use survey::{Preference, Survey};
+pub use transport::{HttpError, Reply, Transport};

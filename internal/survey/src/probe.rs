@@ -1,0 +1,85 @@
+//! Requests to one server, and the causes of their failures.
+use std::error::Error as StdError;
+use std::io;
+use std::time::Duration;
+
+use varve_client::proto::etcdserverpb::{StatusRequest, StatusResponse};
+use varve_client::{Client, Code, Error, tls};
+use varve_diagnosis::failure::{Cause, Failure, Refusal};
+
+#[derive(Clone, Copy, Debug)]
+pub struct Timeouts {
+    /// For connecting and logging in.
+    pub connect: Duration,
+    /// For a status request.
+    pub status: Duration,
+}
+
+impl Timeouts {
+    pub const fn both(timeout: Duration) -> Self {
+        Self {
+            connect: timeout,
+            status: timeout,
+        }
+    }
+}
+
+/// Connects and logs in. A request would time out before its dial does, and lose the cause.
+pub(crate) async fn connect(client: &Client, timeout: Duration) -> Result<(), Failure> {
+    let connected = tokio::time::timeout(timeout, Box::pin(client.connect())).await;
+    connected
+        .map_err(|_| Failure::new(Cause::TimedOut, "timed out while connecting"))?
+        .map_err(|error| failure(client, error))
+}
+
+/// Gets the status at the client's only endpoint.
+pub async fn status(client: &Client, timeouts: Timeouts) -> Result<StatusResponse, Failure> {
+    connect(client, timeouts.connect).await?;
+    let client = client.clone().with_timeout(timeouts.status);
+    let response = Box::pin(client.status(StatusRequest {})).await;
+    response.map_err(|error| failure(&client, client.unreachable().map_or(error, Error::from)))
+}
+
+fn failure(client: &Client, error: Error) -> Failure {
+    let dials = client.dial_errors().unwrap_or_default();
+    let causes = dials.iter().map(|error| transport_cause(&**error));
+    // An endpoint that is down must not hide that another one rejects a certificate.
+    match causes.min_by_key(|cause| cause.is_down()) {
+        Some(cause) => Failure::new(cause, error),
+        None => request_failure(&error),
+    }
+}
+
+/// Classifies an error that is not a dial's.
+pub(crate) fn request_failure(error: &Error) -> Failure {
+    let cause = match error.status() {
+        Some(status) if status.code == Code::DeadlineExceeded => Cause::TimedOut,
+        Some(status) => Cause::of_response(&status.message),
+        None => Cause::Unknown,
+    };
+    Failure::new(cause, error)
+}
+
+/// Classifies the error of a dial, or of an HTTP exchange.
+pub fn transport_cause(error: &(dyn StdError + 'static)) -> Cause {
+    use io::ErrorKind::{ConnectionRefused, HostUnreachable, NotFound, TimedOut};
+    match (
+        tls::Refusal::of(error),
+        error.downcast_ref().map(io::Error::kind),
+    ) {
+        (Some(refusal), _) => Cause::TlsRejected(match refusal {
+            tls::Refusal::Expired => Refusal::Expired,
+            tls::Refusal::OtherName => Refusal::OtherName,
+            tls::Refusal::ByPeer => Refusal::ByPeer,
+            _ => Refusal::Untrusted,
+        }),
+        (_, Some(ConnectionRefused | HostUnreachable | NotFound)) => Cause::Refused,
+        (_, Some(TimedOut)) => Cause::TimedOut,
+        _ => Cause::Unknown,
+    }
+}
+
+/// Interprets the outcome of a linearizable read. Servers check permissions after they have confirmed the quorum.
+pub fn proves_quorum(error: Option<Error>) -> bool {
+    error.is_none_or(|it| it.code() == Some(Code::PermissionDenied))
+}

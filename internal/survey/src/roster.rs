@@ -1,0 +1,165 @@
+//! Merges the member lists of several servers. One list may be stale, or describe another cluster.
+use std::num::NonZeroU64;
+
+use futures_util::future::{join, join_all};
+use varve_client::Code;
+use varve_client::proto::etcdserverpb::{
+    Member, MemberListResponse, ResponseHeader, StatusRequest,
+};
+
+use crate::survey::Survey;
+use crate::urls::{advertises, is_on_this_host};
+
+/// What distinguishes the entries of a member list.
+#[derive(Debug, PartialEq, Eq, Hash)]
+pub enum Identity {
+    Member(NonZeroU64),
+    /// A gRPC proxy lists itself instead of the members, with its URLs and without an ID.
+    Proxy(Vec<String>),
+}
+
+impl Identity {
+    pub fn of(member: &Member) -> Self {
+        let proxy = || Self::Proxy(member.client_urls.clone());
+        NonZeroU64::new(member.id).map_or_else(proxy, Self::Member)
+    }
+}
+
+/// The members that any list has, in the cluster of the first response that named one.
+#[derive(Debug, Default)]
+pub struct Roster {
+    /// Has gRPC proxies only if no member is known.
+    pub list: MemberListResponse,
+    /// The endpoints of another cluster, each with its error.
+    pub rejected: Vec<(String, String)>,
+    /// The cluster's endpoints, each with the ID of the member that responded, or 0 for a gRPC proxy.
+    endpoints: Vec<(String, u64)>,
+    /// The endpoints that named no cluster, and why.
+    unidentified: Vec<(String, String)>,
+}
+
+impl Roster {
+    /// Rejects a response from another cluster. The cluster ID 0 is unknown.
+    pub(crate) fn check(&self, header: ResponseHeader) -> Result<(), String> {
+        let id = header.cluster_id;
+        if id != 0 && self.list.header.is_some_and(|it| it.cluster_id != id) {
+            return Err("it is not in the other endpoints' cluster; run varvectl doctor".into());
+        }
+        Ok(())
+    }
+
+    /// Like [`Self::check`], but the first response that names a cluster selects it.
+    pub(crate) fn adopt(&mut self, header: ResponseHeader) -> Result<(), String> {
+        if header.cluster_id != 0 {
+            self.list.header.get_or_insert(header);
+        }
+        self.check(header)
+    }
+
+    /// Merges a member list. Fails if it is another cluster's.
+    pub fn add(&mut self, list: MemberListResponse) -> Result<(), String> {
+        self.adopt(list.header.unwrap_or_default())?;
+        let members = &mut self.list.members;
+        for member in list.members {
+            let identity = Identity::of(&member);
+            match members.iter_mut().find(|it| Identity::of(it) == identity) {
+                Some(known) if known.client_urls.is_empty() => *known = member,
+                Some(_) => {}
+                None => members.push(member),
+            }
+        }
+        let is_member = |it: &Member| matches!(Identity::of(it), Identity::Member(_));
+        if members.iter().any(is_member) {
+            members.retain(is_member);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn add_endpoint(&mut self, url: String, list: Result<MemberListResponse, String>) {
+        let list = match list {
+            Ok(list) => list,
+            Err(error) => return self.unidentified.push((url, error)),
+        };
+        // A gRPC proxy passes on a member's status, but not its reports.
+        let is_proxy = list.members.iter().any(|it| it.id == 0);
+        let header = list.header.filter(|_| !is_proxy);
+        match self.add(list) {
+            Ok(()) => self
+                .endpoints
+                .push((url, header.map_or(0, |it| it.member_id))),
+            Err(error) => self.rejected.push((url, error)),
+        }
+    }
+
+    /// The endpoints that lead to `member`.
+    pub(crate) fn endpoints_of(&self, member: &Member) -> Vec<&String> {
+        let own = self.endpoints.iter().filter(|(_, id)| *id == member.id);
+        own.map(|(url, _)| url).collect()
+    }
+
+    /// Omits the members that have never started, which have no URL and no clients.
+    pub(crate) fn started(&self) -> Vec<Member> {
+        let mut members = self.list.members.clone();
+        members.retain(|it| !it.client_urls.is_empty() || !self.endpoints_of(it).is_empty());
+        members
+    }
+
+    /// Whether an endpoint shows that the members' loopback URLs refer to this host.
+    pub(crate) fn is_on_this_host(&self) -> bool {
+        self.list.members.iter().any(|member| {
+            let endpoints = self.endpoints_of(member);
+            endpoints.iter().any(|url| is_on_this_host(member, url))
+        })
+    }
+
+    /// A warning for each unidentified endpoint, except for a member's URL, whose failure is that member's.
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        let unidentified = self.unidentified.iter();
+        unidentified
+            .filter(|(url, _)| !self.list.members.iter().any(|it| advertises(it, url)))
+            .map(|(url, error)| format!("skipped {url}, which may be in another cluster: {error}"))
+    }
+}
+
+impl Survey<'_> {
+    /// Accounts for every endpoint: it is in the cluster, in another one, or unidentified.
+    pub async fn roster(&self) -> Roster {
+        let lists = join_all(self.endpoints.iter().map(|url| self.identify(url))).await;
+        let mut roster = Roster::default();
+        for (url, list) in self.endpoints.iter().zip(lists) {
+            roster.add_endpoint(url.clone(), list);
+        }
+        roster
+    }
+
+    /// The member list at `url`, which may be empty, with a header that names the cluster.
+    async fn identify(&self, url: &str) -> Result<MemberListResponse, String> {
+        let sender = tokio::time::timeout(self.timeouts.connect, self.transport.sender(url));
+        let (list, sender) = join(Box::pin(self.identify_over_grpc(url)), sender).await;
+        match (list, sender.ok().flatten()) {
+            (Ok(list), _) => Ok(list),
+            (Err(error), None) => Err(error),
+            (Err(_), header) => Ok(MemberListResponse {
+                header,
+                members: Vec::new(),
+            }),
+        }
+    }
+
+    async fn identify_over_grpc(&self, url: &str) -> Result<MemberListResponse, String> {
+        let clients = self.connect(url).await?;
+        let mut list = match clients.member_list().await {
+            Err(error) if error.code() == Some(Code::DeadlineExceeded) => {
+                return Err(error.to_string());
+            }
+            list => list.unwrap_or_default(),
+        };
+        // A learner has no list, and a gRPC proxy's list has no cluster ID.
+        if list.header.is_none_or(|header| header.cluster_id == 0) {
+            let status =
+                clients.request(|client| async move { client.status(StatusRequest {}).await });
+            list.header = status.await.map_err(|error| error.to_string())?.header;
+        }
+        Ok(list)
+    }
+}

@@ -1,0 +1,80 @@
+//! The connections and settings of a survey.
+use std::time::Duration;
+
+use varve_client::Error;
+use varve_client::proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+
+use crate::clients::Clients;
+use crate::probe::{Timeouts, connect};
+use crate::transport::Transport;
+
+/// Which URL is used for a member that also has an endpoint.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Preference {
+    /// Its own client URL, because an endpoint may be a load balancer.
+    ClientUrl,
+    /// The endpoint, for reports about the keys' history. Behind a tunnel, [`Survey::ask`] also skips loopback URLs,
+    /// where a cluster with the same flags would have the same IDs and another history.
+    Endpoint,
+    /// The first endpoint is the clients' existing connection, and the only route to its member.
+    Connection,
+}
+
+/// Finds and queries the members of one cluster.
+pub struct Survey<'a> {
+    pub clients: Clients,
+    pub transport: &'a dyn Transport,
+    /// The URLs that the user chose.
+    pub endpoints: Vec<String>,
+    pub preference: Preference,
+    pub timeouts: Timeouts,
+}
+
+impl std::fmt::Debug for Survey<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let mut fields = f.debug_struct("Survey");
+        fields.field("preference", &self.preference);
+        fields.finish_non_exhaustive()
+    }
+}
+
+impl Survey<'_> {
+    /// Applies `timeout` to each connection attempt and gRPC request.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        Self {
+            clients: Clients {
+                anonymous: self.clients.anonymous.with_timeout(timeout),
+                user: self.clients.user.with_timeout(timeout),
+            },
+            timeouts: Timeouts::both(timeout),
+            ..self
+        }
+    }
+
+    /// Logs in, and gets one server's member list. Waits for any endpoint, and needs no quorum unless the login does.
+    pub async fn list(&self) -> Result<MemberListResponse, Error> {
+        Box::pin(self.clients.user.member_list(MemberListRequest::default())).await
+    }
+
+    /// The endpoint of [`Preference::Connection`].
+    pub(crate) fn connection(&self) -> Option<&String> {
+        let first = self.endpoints.first();
+        first.filter(|_| self.preference == Preference::Connection)
+    }
+
+    pub(crate) fn clients_at(&self, url: &str) -> Result<Clients, Error> {
+        if self.connection().is_some_and(|it| it == url) {
+            return Ok(self.clients.clone());
+        }
+        self.clients.at(url)
+    }
+
+    /// Unlike a request, this does not wait for a server that is down.
+    pub(crate) async fn connect(&self, url: &str) -> Result<Clients, String> {
+        let clients = self.clients_at(url).map_err(|error| error.to_string())?;
+        let connected = connect(&clients.anonymous, self.timeouts.connect).await;
+        connected.map_err(|failure| failure.text)?;
+        Ok(clients)
+    }
+}
