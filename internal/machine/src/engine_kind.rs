@@ -8,7 +8,7 @@ pub enum EngineKind {
     /// The copy-on-write B+tree in etcd's own file format.
     #[default]
     Btree,
-    /// The log-structured engine, for large databases.
+    /// The log-structured engine, which compresses large values and writes less to the disk.
     Lsm,
     /// An engine that the embedding program supplies.
     Custom,

@@ -9,7 +9,8 @@ use crate::syntax::Kind;
 
 const LONG_ABOUT: &str = "An etcd-compatible replicated key-value store.\n\n\
     Without a command, varve runs a cluster member. The commands are preflight (check an etcd member \
-    before migration), convert (change the storage engine), gateway (TCP proxy) and grpc-proxy. \
+    before migration), recover (recover a cluster after quorum loss or total loss), convert (change the \
+    storage engine), health (check the member in this container), gateway (TCP proxy) and grpc-proxy (gRPC proxy). \
     Run 'varve COMMAND --help' for details.\n\n\
     Flags can start with one or two dashes. Each flag has an environment variable: for example, \
     ETCD_DATA_DIR sets --data-dir. As in etcd, setting both an etcd flag and its variable is an error.";

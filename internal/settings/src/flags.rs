@@ -30,8 +30,8 @@ settings! {
         /// etcd version to report and emulate: 3.4, 3.5, 3.6 or 3.7 (default: the version of the data directory or
         /// existing cluster; for a new cluster, 3.7, or 3.4 with --enable-v2)
         compat_version: CompatVersion, parsed("VERSION", CompatVersion::from_flag), varve_only();
-        /// Storage engine: btree (etcd's file format) or lsm (for multi-GiB databases) (default: detected from the data
-        /// directory; btree for a new one)
+        /// Storage engine: btree (etcd's file format) or lsm (compresses large values, and writes less to the disk)
+        /// (default: detected from the data directory; btree for a new one)
         backend: String, text("ENGINE"), varve_only();
         /// Human-readable name of this member (default "default")
         name: String = "default", text("NAME"), empty_is_a_value();

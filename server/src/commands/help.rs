@@ -35,6 +35,7 @@ Use varvectl for a running cluster, and varveutl for backups and certificates.";
 #[cfg(test)]
 mod tests {
     use super::SUMMARY;
+    use crate::config::Config;
 
     #[test]
     fn the_summary_fits_a_screen_and_names_what_exists() {
@@ -48,6 +49,19 @@ mod tests {
             let name = line.split(' ').next();
             let mut flags = program.get_arguments();
             assert!(flags.any(|flag| flag.get_long() == name), "{line}");
+        }
+    }
+
+    #[test]
+    fn the_full_help_introduces_every_command() {
+        let help = Config::command_line().render_long_help().to_string();
+        // The flags' texts come after the usage, and may name a command by chance.
+        let (introduction, _) = help.split_once("Usage:").unwrap();
+        let words = introduction.split_whitespace().collect::<Vec<_>>();
+        let introduction = words.join(" ");
+        for command in crate::commands::command_line().get_subcommands() {
+            let entry = format!(" {} (", command.get_name());
+            assert!(introduction.contains(&entry), "{entry:?}: {introduction}");
         }
     }
 }
