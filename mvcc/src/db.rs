@@ -15,7 +15,8 @@
 //! 6. A blocking write commits after the asynchronous batches that were submitted before it, and after the expiry of
 //!    every overdue key that it replaces, and unless the backlog is long, of those that it has hidden.
 //! 7. A plain read on a transaction's thread is not older than the transaction. It waits for the sync of earlier commits,
-//!    and so keeps invariant 2. No other read waits for a writer.
+//!    and so keeps invariant 2. No other read waits for that sync, but any can wait briefly while a commit or a compaction
+//!    step changes the index in place ([`Publish::WhenRead`](crate::store::Publish::WhenRead)).
 //! 8. Only a keyspace's own methods read or write its keys. Every other call passes its key through `stored_key::plain`, and
 //!    its range omits the keyspaces.
 
