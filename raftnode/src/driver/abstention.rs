@@ -14,6 +14,13 @@
 //!
 //! The abstention ends with a vote in the first election, or once the log has the read index and an entry of the leader's term.
 //! The hard state records both the abstention and its end, so a restart changes neither.
+//!
+//! # Limits
+//!
+//! - An odd number of voters that has no quorum without this member stays down, even if the member is new.
+//! - A wiped member that reaches only members that have never had a leader takes their election for a cluster's first.
+//! - If the other of two voters is etcd or Varve 0.5, and has not applied the addition of a third, this member votes. Writes
+//!   that only it and the third had are lost.
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 

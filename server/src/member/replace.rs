@@ -8,7 +8,9 @@
 //!
 //! An empty directory can be a wiped volume or a late one, and nothing tells them apart. For 120 election timeouts
 //! after a replacement, the cluster therefore replaces another member without a WAL only if a quorum would remain when
-//! all their old volumes return.
+//! all their old volumes return. If a majority run on unmounted volumes for longer, mounting them all loses the quorum.
+//!
+//! For a rejoin, the other voters must have a quorum, and a Varve peer must be able to dial the member's advertised peer URL.
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -80,6 +80,20 @@
 //! peer responds and none knows of an earlier run. A member with `--initial-cluster-state=existing` that the others
 //! list as unstarted waits only 30 s for a silent peer, because it may be needed for the quorum. That list can be stale, so
 //! like every member that starts empty, it then [abstains](varve_raftnode::Published::abstains).
+//!
+//! # Limits
+//!
+//! The guide's `recovery-limits.md` has those of a single fault. `evidence::pairing` and `repair::difference` have their
+//! own, as do the server's `fork_check::lineage` and `member::replace`, and the Raft node's `abstention`.
+//!
+//! - A peer is no donor if its WAL lacks this member's last committed entry, or if it cannot dial this member's
+//!   registered peer URL.
+//! - Empty members still bootstrap if the member that refuses its WAL is not listening yet, or takes over 2 s to respond.
+//!   So do those without `--auto-rejoin` after a member with it has exited, and all members once all are empty.
+//! - An empty member that starts before any restored peer does not notice the restore, unless it has `--auto-rejoin`.
+//! - A restored member exits if etcd ran it without receiving anything from the leader, and its peers list it as started.
+//! - With `--snapshot-count` below the number of initial members, etcd writes a snapshot in term 1. That looks like a
+//!   restore, so the member exits beside its running cluster.
 mod evidence;
 mod explain;
 

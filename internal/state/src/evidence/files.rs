@@ -119,6 +119,7 @@ impl Files {
 
     /// Whether a program wrote `db` after a clean stop, and the file was then moved or copied into place, as after `bbolt
     /// surgery`. That keeps the token which ties the file to its checksums. A media error changes no timestamp.
+    /// A corrupt file can look edited after a plain `cp -r` and a `chown`.
     #[cfg(unix)]
     pub fn is_edited(&self, database: &Database) -> bool {
         let metadata = |extension| {

@@ -1,4 +1,12 @@
 //! Whether a database and a WAL belong together.
+//!
+//! Without a fingerprint, a WAL from another history can pass in these cases:
+//!
+//! - It began with a restore with the same member ID and has recorded no snapshot since, and the new WAL is not in
+//!   `member/wal`.
+//! - A restore used the same token, unless it was from a snapshot, had other members and its `.snap` file remains.
+//! - The database is too corrupt to show its members, and neither the recorded identity nor a restore's `.snap` file
+//!   contradicts the WAL. It is then repaired from that WAL's cluster.
 use varve_archive::Position;
 use varve_backend::Engine;
 use varve_machine::StartError;

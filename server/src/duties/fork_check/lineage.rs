@@ -29,6 +29,16 @@
 //! A report that the member was removed stops it, as in etcd. A restore revives removed IDs, so a restored member
 //! ignores that report from another history, unless that history has a quorum, or was restored too and shares no other
 //! member with this one.
+//!
+//! # Limits
+//!
+//! - A member from an earlier restore goes undetected if it is first reached between the new cluster's first election
+//!   and its first request.
+//! - A restored member loses the evidence of its restore if it starts without a fingerprint after its first WAL segment
+//!   and the restore's `.snap` file were purged. The latter is enough if etcd began its WAL. A quorum can then outvote
+//!   it, unless its revision is higher.
+//! - Once a forced member has restarted without the flag, an old member that it never listed can overwrite it before its
+//!   second voter has started, or stop it with `updates the unknown member`.
 use varve_state::evidence::LogScan;
 use varve_state::log_check::Lineage;
 

@@ -1,6 +1,11 @@
 //! Compares an unconfirmed database, from any source, with the intact rows of the one that it would replace.
 //!
 //! If they differ, nothing shows which one is wrong, and the copy would hide the difference from later comparisons.
+//!
+//! - It misses a source's fault in rows that this member has lost, or that later writes could have changed or deleted.
+//! - Below a corrupt root or branch page, or in a truncated file, it finds only wrong and missing writes, and none that
+//!   are missing from before the source's last compaction. Without a valid meta page, it finds nothing.
+//! - Without checksums, corrupt rows can contradict a correct source. `varveutl repair` overrides that for a confirmed one.
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;

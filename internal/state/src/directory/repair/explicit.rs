@@ -19,7 +19,8 @@ use crate::read_only::ReadOnlyFs;
 /// Where the member's data should come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Source {
-    /// A replay of the WAL, at once.
+    /// A replay of the WAL, at once. The files do not always show that the member began from a backup, whose data the WAL
+    /// lacks, or that an old etcd applied repeated grants differently.
     Wal,
     /// A peer or the archive, at the next start.
     Peers,
