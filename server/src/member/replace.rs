@@ -243,7 +243,7 @@ fn may_replace(
     Ok(())
 }
 
-/// etcd and Varve 0.2 check their own `--max-learners` when they apply the change. One that rejected the learner would still remove
+/// etcd members check their own `--max-learners` when they apply the change. One that rejected the learner would still remove
 /// the old member, and its member list would diverge. An unknown limit counts as the default of one.
 fn check_learner_slot(
     cluster: &Cluster,
@@ -266,7 +266,7 @@ fn check_learner_slot(
     {
         None => return Ok(()),
         Some((None, id)) => format!(
-            "member {id:x} does not report its --max-learners, because it is down, etcd or Varve 0.1; \
+            "member {id:x} does not report its --max-learners, because it is down or runs etcd; \
              remove the learners until the rejoin is done"
         ),
         Some((Some(limit), id)) => format!(

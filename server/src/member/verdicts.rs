@@ -1,14 +1,14 @@
 //! Finds out from the peers whether a learner was added by an entry that carries no limit.
 //!
-//! etcd and Varve 0.2 decide such an entry by their own `--max-learners`, and the log does not record the result. A Varve
+//! etcd decides such an entry by its own `--max-learners`, and the log does not record the result. A Varve
 //! peer reports its verdict directly. For other peers, it is inferred from etcd's peer routes, which needs a quorum.
 //!
 //! The verdict comes from the first of these sources that has one:
 //!
 //! 1. The database, if it has applied the entry: the learner was accepted if its ID is a current or a removed member.
 //! 2. The member list fetched at joining, or a later promotion in the WAL.
-//! 3. A peer that has applied the entry. Applying waits up to 4 s for one. etcd and Varve 0.2 can confirm a rejection
-//!    only with a quorum. Other Varve peers need none, but respond only after their replay at startup.
+//! 3. A peer that has applied the entry. Applying waits up to 4 s for one. etcd can confirm a rejection
+//!    only with a quorum. Varve peers need none, but respond only after their replay at startup.
 //! 4. The lowest `--max-learners` of the running Varve members, with a warning. This only makes the undecided members
 //!    agree. If the flag has changed, the result can differ from the original verdict, and from that of a member that
 //!    decided earlier or starts over 4 s later.

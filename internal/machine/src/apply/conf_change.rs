@@ -11,7 +11,7 @@ use varve_raftnode::membership::{Cluster, ConfChangeContext, Member, MembershipE
 
 const LIMIT_FIELD: &str = "maxLearners";
 
-/// Reports how the cluster decided on learners that etcd or Varve 0.2 proposed, whose entries carry no limit.
+/// Reports how the cluster decided on learners that etcd proposed, whose entries carry no limit.
 pub trait Verdicts: Send {
     /// Whether the entry at `index` added the learner `id` to `cluster`. It may block.
     fn was_accepted(&self, index: u64, id: u64, cluster: &Cluster) -> bool;

@@ -50,7 +50,7 @@ impl Applier {
         if !self.is_new(entry.index) {
             self.withhold_log(entry.index);
         }
-        // After a rollback, etcd and Varve 0.2 would stop when they replay it.
+        // After a rollback, etcd would stop when it replays the entry.
         self.request_snapshot();
         match entry::v3_with(data, Mistyped::Skip) {
             Ok(asked) => self.internal(entry, asked),
@@ -93,7 +93,7 @@ impl Applier {
             self.inspect_replayed(entry.index, &request);
             return Ok(());
         }
-        // After a rollback, etcd and Varve 0.2 would stop when they replay it.
+        // After a rollback, etcd would stop when it replays the entry.
         self.snapshot_wanted |= adds_unstorable_name(&request);
         self.apply_alone(entry, Asked { header, request })
     }

@@ -94,7 +94,7 @@ impl Applier {
         {
             change.context = Some(format!(r#"{{"id":{id},"isPromote":true}}"#).into());
         }
-        // After a rollback, etcd 3.6 and Varve 0.2 would check their own limit against a replayed entry.
+        // After a rollback, etcd 3.6 would check its own limit against a replayed entry.
         self.snapshot_wanted |= conf_change::adds_learner(&change) && learner_count(&cluster) > 0;
         let verdict = self.decide(index, &change, &cluster);
         let single = ConfChangeSingle {

@@ -67,7 +67,7 @@ pub struct Records {
     is_restore_snapshot: bool,
     /// Whether the rows were changed in memory.
     has_edited_rows: bool,
-    /// Whether the snapshot's v2 store differs from its configuration. etcd 3.6 and Varve 0.2 misread the log after it.
+    /// Whether the snapshot's v2 store differs from its configuration. etcd 3.6 misreads the log after it.
     snapshot_is_mixed: bool,
 }
 
