@@ -2,6 +2,7 @@
 use std::borrow::Cow;
 use std::fmt;
 
+use percent_encoding::percent_decode;
 use varve_proto::rpc::RpcError;
 use varve_wire::Head;
 
@@ -98,7 +99,7 @@ impl Status {
         let message = head.get("grpc-message").map(|message| &message[..]);
         Some(Self {
             code: number.map_or(Code::Unknown, Code::from_number),
-            message: percent_decode(message.unwrap_or_default()).into(),
+            message: decode_message(message.unwrap_or_default()).into(),
         })
     }
 
@@ -142,21 +143,9 @@ impl fmt::Display for Status {
 
 impl std::error::Error for Status {}
 
-/// Undoes gRPC's percent encoding. What is no encoding stays as it is.
-fn percent_decode(text: &[u8]) -> String {
-    let mut decoded = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let [first, tail @ ..] = rest {
-        let byte = match tail {
-            [high, low, ..] if *first == b'%' => std::str::from_utf8(&[*high, *low])
-                .ok()
-                .and_then(|digits| u8::from_str_radix(digits, 16).ok()),
-            _ => None,
-        };
-        decoded.push(byte.unwrap_or(*first));
-        rest = if byte.is_some() { &tail[2..] } else { tail };
-    }
-    String::from_utf8_lossy(&decoded).into_owned()
+/// Undoes gRPC's percent encoding. An invalid escape stays as it is.
+fn decode_message(text: &[u8]) -> String {
+    percent_decode(text).decode_utf8_lossy().into_owned()
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! Encodes a call's status as response headers or trailers.
 use std::borrow::Cow;
 
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 use varve_wire::hpack::Block;
 
 use super::{Code, Status};
@@ -23,24 +24,8 @@ pub(super) fn encode_ok(block: Block) -> Block {
 
 /// Printable ASCII other than `%` stands for itself, every other byte becomes `%XX`.
 fn percent_encode(text: &str) -> Cow<'_, str> {
-    let plain = |byte: u8| (b' '..=b'~').contains(&byte) && byte != b'%';
-    if text.bytes().all(plain) {
-        return Cow::Borrowed(text);
-    }
-    let mut encoded = String::with_capacity(text.len() + 16);
-    for byte in text.bytes() {
-        if plain(byte) {
-            encoded.push(char::from(byte));
-        } else {
-            const DIGITS: [char; 16] = [
-                '0', '1', '2', '3', '4', '5', '6', '7', '8', '9', 'A', 'B', 'C', 'D', 'E', 'F',
-            ];
-            encoded.push('%');
-            encoded.push(DIGITS[usize::from(byte >> 4)]);
-            encoded.push(DIGITS[usize::from(byte & 15)]);
-        }
-    }
-    Cow::Owned(encoded)
+    const ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+    utf8_percent_encode(text, ESCAPED).into()
 }
 
 #[cfg(test)]

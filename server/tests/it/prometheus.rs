@@ -1,10 +1,10 @@
 //! What is shipped for monitoring, in a genuine Prometheus that scrapes a member.
 
-use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 use std::path::Path;
 use std::process::Command;
 
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde_json::Value;
 use varve_testkit::HttpRequest;
 
@@ -78,10 +78,7 @@ impl Prometheus {
 
     /// How many series an expression gives now.
     pub(crate) fn series(&self, expression: &str) -> usize {
-        let mut encoded = String::new();
-        for byte in expression.bytes() {
-            write!(encoded, "%{byte:02x}").unwrap();
-        }
+        let encoded = utf8_percent_encode(expression, NON_ALPHANUMERIC);
         let data = self.ask(&format!("/api/v1/query?query={encoded}"));
         data["result"].as_array().unwrap().len()
     }

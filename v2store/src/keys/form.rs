@@ -1,8 +1,10 @@
 //! Fields of queries and bodies, read as Go reads them.
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
+use std::borrow::Cow;
 use std::str;
 
-use memchr::{memchr, memchr2};
+use memchr::{memchr, memchr_iter};
+use percent_encoding::percent_decode;
 
 /// Names and values. Of a name that comes again, the first value counts.
 #[derive(Debug)]
@@ -60,38 +62,22 @@ impl Form {
 
 /// Replaces `%XX`, and in forms the plus sign, by what they stand for. An error is Go's text.
 pub(super) fn unescape(text: &[u8], is_form: bool) -> Result<Vec<u8>, String> {
-    let mut out = Vec::with_capacity(text.len());
-    let mut rest = text;
-    while let Some(next) = memchr2(b'%', b'+', rest)
-        && let Some((plain, from_here)) = rest.split_at_checked(next)
-        && let Some((first, after)) = from_here.split_first()
-    {
-        out.extend_from_slice(plain);
-        rest = after;
-        match first {
-            b'+' if is_form => out.push(b' '),
-            b'%' => {
-                let byte = after
-                    .split_at_checked(2)
-                    .and_then(|(digits, after)| Some((hex(digits)?, after)));
-                let Some((byte, after)) = byte else {
-                    let shown = after.get(..2).unwrap_or(after);
-                    let shown = String::from_utf8_lossy(shown);
-                    return Err(format!("invalid URL escape {:?}", format!("%{shown}")));
-                };
-                out.push(byte);
-                rest = after;
-            }
-            other => out.push(*other),
+    // The library accepts an invalid escape, which etcd rejects (`every_request_is_answered_as_recorded`).
+    for at in memchr_iter(b'%', text) {
+        let escape = text.get(at..).unwrap_or_default();
+        let escape = escape.get(..3).unwrap_or(escape);
+        if !matches!(escape, [_, high, low] if high.is_ascii_hexdigit() && low.is_ascii_hexdigit())
+        {
+            let escape = String::from_utf8_lossy(escape);
+            return Err(format!("invalid URL escape {escape:?}"));
         }
     }
-    out.extend_from_slice(rest);
+    let mut out = Vec::with_capacity(text.len());
+    for (index, word) in text.split(|byte| is_form && *byte == b'+').enumerate() {
+        if index > 0 {
+            out.push(b' ');
+        }
+        out.extend_from_slice(&Cow::from(percent_decode(word)));
+    }
     Ok(out)
-}
-
-fn hex(digits: &[u8]) -> Option<u8> {
-    digits.iter().try_fold(0, |value, digit| {
-        let digit = char::from(*digit).to_digit(16)?;
-        Some(value << 4 | u8::try_from(digit).ok()?)
-    })
 }

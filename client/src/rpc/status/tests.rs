@@ -4,13 +4,14 @@ use bytes::{BufMut as _, BytesMut};
 use varve_wire::hpack::Block;
 use varve_wire::{Connection, Event, Options};
 
-use super::{Code, Status, percent_decode};
+use super::{Code, Status, decode_message};
 
 #[test]
 fn a_message_is_decoded_and_what_is_no_encoding_stays() {
-    assert_eq!(percent_decode(b"a%20b%C3%A9"), "a b\u{e9}");
-    assert_eq!(percent_decode(b"100% of %zz %4"), "100% of %zz %4");
-    assert_eq!(percent_decode(b""), "");
+    assert_eq!(decode_message(b"a%20b%C3%A9"), "a b\u{e9}");
+    assert_eq!(decode_message(b"100% of %zz %4"), "100% of %zz %4");
+    assert_eq!(decode_message(b"%+4"), "%+4");
+    assert_eq!(decode_message(b""), "");
 }
 
 /// The status that these fields of an answer without data mean.

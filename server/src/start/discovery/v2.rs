@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, header};
 use http_body_util::Full;
-use percent_encoding::percent_decode_str;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use serde::Deserialize;
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_tls::TlsFiles;
@@ -17,6 +17,12 @@ use varve_tls::TlsFiles;
 use super::registry::{Patience, Registration, Registry, parse_size};
 use crate::config::InitialCluster;
 
+/// The characters that are percent-encoded in a form's value.
+const FORM_ESCAPED: &AsciiSet = &NON_ALPHANUMERIC
+    .remove(b'-')
+    .remove(b'_')
+    .remove(b'.')
+    .remove(b'~');
 /// How long an answer may take that does not wait for somebody.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
@@ -251,7 +257,7 @@ impl Service {
 
     async fn register(&self, own: &str) -> Result<(), V2Error> {
         let path = format!("/{}?prevExist=false", self.own);
-        let form = format!("value={}", form_encode(own));
+        let form = format!("value={}", utf8_percent_encode(own, FORM_ESCAPED));
         match self
             .ask(Method::PUT, &path, &form, Some(REQUEST_TIMEOUT))
             .await
@@ -329,20 +335,6 @@ fn add(members: &mut Registry, node: Node) {
         member: node.value,
         created: node.created_index,
     });
-}
-
-/// Encodes a value for a form: letters, digits and `-_.~` stand for themselves.
-fn form_encode(text: &str) -> String {
-    let digit = |half: u8| char::from(b"0123456789ABCDEF"[usize::from(half)]);
-    let mut encoded = String::with_capacity(text.len() * 3);
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.extend(['%', digit(byte >> 4), digit(byte & 15)]);
-        }
-    }
-    encoded
 }
 
 #[cfg(test)]

@@ -8,6 +8,8 @@ use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
 
+use percent_encoding::percent_decode_str;
+
 /// How it treats those who write.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mood {
@@ -185,12 +187,7 @@ fn serve(stream: &TcpStream, shared: &Shared) {
 
 /// Bytes that a URL has in hexadecimal.
 fn decoded(text: &str) -> String {
-    let mut pieces = text.split('%');
-    let first = pieces.next().unwrap_or_default().to_owned();
-    pieces.fold(first, |done, piece| {
-        let byte = u8::from_str_radix(&piece[..2], 16).unwrap();
-        done + &char::from(byte).to_string() + &piece[2..]
-    })
+    percent_decode_str(text).decode_utf8().unwrap().into_owned()
 }
 
 fn read(reader: &mut BufReader<&TcpStream>) -> Option<Request> {
