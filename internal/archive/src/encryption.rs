@@ -35,7 +35,9 @@ impl Keys {
             ));
         }
         let bytes = std::fs::read(path).map_err(ArchiveError::io("read the key file", path))?;
-        Self::parse(&decode_text(&bytes)).map_err(|error| {
+        // A byte order mark overrides UTF-8. Windows PowerShell saves redirected output as UTF-16.
+        let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+        Self::parse(&text).map_err(|error| {
             ArchiveError::Other(format!("invalid key file {}: {error}", path.display()))
         })
     }
@@ -112,17 +114,6 @@ impl Keys {
         content(&mut writer)?;
         writer.finish().map(drop)
     }
-}
-
-/// Windows PowerShell saves redirected output as UTF-16. Only a comment can have characters that are not ASCII.
-fn decode_text(bytes: &[u8]) -> String {
-    let unit: fn([u8; 2]) -> u16 = match bytes {
-        [0xff, 0xfe, ..] => u16::from_le_bytes,
-        [0xfe, 0xff, ..] => u16::from_be_bytes,
-        _ => return String::from_utf8_lossy(bytes).into_owned(),
-    };
-    let units: Vec<_> = bytes.as_chunks().0.iter().copied().map(unit).collect();
-    String::from_utf16_lossy(&units)
 }
 
 /// Opens the encrypted object at `path`.

@@ -2,6 +2,8 @@
 use std::io::{self, BufRead, BufReader, Cursor, Read};
 
 use anyhow::{Result, bail};
+use encoding_rs::{Encoding, UTF_8, UTF_16BE, UTF_16LE};
+use encoding_rs_rw::{DecodingReader, MalformedError};
 use varve_state::directory::locate::{HEAD_BYTES, Kind, Packing, identify};
 use varve_state::directory::packed::decompress;
 
@@ -14,25 +16,25 @@ pub(super) fn open<'a>(input: impl Read + 'a) -> Result<Input<'a>> {
         let content = decompress(packing, Cursor::new(head).chain(rest))?;
         (head, rest) = split_head(Box::new(BufReader::new(content)))?;
     }
-    let (mark, utf16): (usize, Option<ToUnit>) = match head[..] {
-        [0xef, 0xbb, 0xbf, ..] => (3, None),
+    let (encoding, mark) = match head[..] {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => {
             bail!("it is UTF-32; convert it to UTF-8")
         }
-        [0xff, 0xfe, ..] => (2, Some(u16::from_le_bytes)),
-        [0xfe, 0xff, ..] => (2, Some(u16::from_be_bytes)),
-        [b'{' | b'[', 0, ..] => (0, Some(u16::from_le_bytes)),
-        [0, b'{' | b'[', ..] => (0, Some(u16::from_be_bytes)),
+        _ if let Some(marked) = Encoding::for_bom(&head) => marked,
+        [b'{' | b'[', 0, ..] => (UTF_16LE, 0),
+        [0, b'{' | b'[', ..] => (UTF_16BE, 0),
         // A value could look like the signature of another format.
-        [b'{' | b'[', ..] => (0, None),
-        _ => reject_other_format(identify(&head)).map(|()| (0, None))?,
+        [b'{' | b'[', ..] => (UTF_8, 0),
+        _ => reject_other_format(identify(&head)).map(|()| (UTF_8, 0))?,
     };
     head.drain(..mark);
     let input = Box::new(Cursor::new(head).chain(rest));
-    Ok(match utf16 {
-        Some(to_unit) => Box::new(BufReader::new(Utf16 { input, to_unit })),
-        None => input,
-    })
+    if encoding == UTF_8 {
+        return Ok(input);
+    }
+    let decoder = encoding.new_decoder_without_bom_handling();
+    let text = Utf16Reader(DecodingReader::new(input, decoder));
+    Ok(Box::new(BufReader::new(text)))
 }
 
 fn split_head(mut input: Input<'_>) -> io::Result<(Vec<u8>, Input<'_>)> {
@@ -55,37 +57,42 @@ fn reject_other_format(kind: Kind) -> Result<()> {
     bail!("it is {}, not JSON{advice}", kind.description())
 }
 
-type ToUnit = fn([u8; 2]) -> u16;
+/// Names the encoding in the decoder's error. Windows PowerShell writes UTF-16.
+struct Utf16Reader<'a>(DecodingReader<Input<'a>>);
 
-/// Transcodes UTF-16, which Windows PowerShell writes.
-struct Utf16<'a> {
-    input: Input<'a>,
-    to_unit: ToUnit,
-}
-
-impl Read for Utf16<'_> {
-    /// `buffer` must have room for a character, as that of a `BufReader` has.
+impl Read for Utf16Reader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut filled = 0;
-        while buffer.len() - filled >= 4 && !self.input.fill_buf()?.is_empty() {
-            let first = self.unit()?;
-            let character = match char::from_u32(first.into()) {
-                Some(character) => Some(character),
-                None => char::decode_utf16([first, self.unit()?])
-                    .next()
-                    .and_then(Result::ok),
-            };
-            let character = character.ok_or_else(|| io::Error::other("invalid UTF-16"))?;
-            filled += character.encode_utf8(&mut buffer[filled..]).len();
-        }
-        Ok(filled)
+        self.0
+            .read(buffer)
+            .map_err(|error| match MalformedError::wrapped_in(&error) {
+                Some(_) => io::Error::other("invalid UTF-16"),
+                None => error,
+            })
     }
 }
 
-impl Utf16<'_> {
-    fn unit(&mut self) -> io::Result<u16> {
-        let mut bytes = [0; 2];
-        self.input.read_exact(&mut bytes)?;
-        Ok((self.to_unit)(bytes))
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Returns one byte at a time, as a pipe may.
+    struct Trickle<'a>(&'a [u8]);
+
+    impl Read for Trickle<'_> {
+        fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+            (&mut self.0).take(1).read(buffer)
+        }
+    }
+
+    #[test]
+    fn utf16_may_be_split_anywhere_but_must_be_complete() {
+        let text = "[\u{e9}\u{1f600}".repeat(HEAD_BYTES);
+        let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+        let read = |bytes| io::read_to_string(open(Trickle(bytes)).unwrap());
+        assert_eq!(read(&bytes).unwrap(), text);
+        for missing in 1..4 {
+            let error = read(&bytes[..bytes.len() - missing]).unwrap_err();
+            assert_eq!(error.to_string(), "invalid UTF-16");
+        }
     }
 }
