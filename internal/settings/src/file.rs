@@ -60,19 +60,9 @@ pub(super) fn is_unset(flag: &str, value: &str, keeps: bool) -> bool {
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, as etcd's YAML parser does.
 fn decode(bytes: &[u8]) -> Result<String, String> {
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        let (pairs, []) = bytes.as_chunks() else {
-            return Err("truncated UTF-16 character".to_owned());
-        };
-        let units: Vec<u16> = pairs.iter().copied().map(unit).collect();
-        String::from_utf16(&units).map_err(|error| error.to_string())
-    };
-    match bytes {
-        [0xff, 0xfe, text @ ..] => utf16(text, u16::from_le_bytes),
-        [0xfe, 0xff, text @ ..] => utf16(text, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, text @ ..] | text => {
-            String::from_utf8(text.to_vec()).map_err(|error| error.to_string())
-        }
+    match encoding_rs::UTF_8.decode(bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, encoding, true) => Err(format!("invalid {}", encoding.name())),
     }
 }
 
