@@ -197,5 +197,19 @@ fn a_bad_archive_gets_an_error_and_leaves_nothing_behind() {
         fails(&content, temp.path(), "failed to decompress backup");
     }
     fails(&zip(&["a", "b"], &plain, false), temp.path(), "has 2 files");
+    let archive = zip(&["a"], &plain, false);
+    let entry = archive.windows(4).rposition(|it| it == b"PK\x01\x02");
+    // The fields of the directory entry: flags, method, checksum, size and the local header's offset.
+    for (field, value, message) in [
+        (8, &[1][..], "is encrypted"),
+        (10, &[12], "uses compression method 12"),
+        (16, &[0; 4], "checksum"),
+        (24, &[1, 0, 0, 0], "size: expected 1,"),
+        (42, &[1], "the zip archive is corrupt"),
+    ] {
+        let mut content = archive.clone();
+        content[entry.unwrap() + field..][..value.len()].copy_from_slice(value);
+        fails(&content, temp.path(), message);
+    }
     fails(&gzip(b"text"), temp.path(), "decompress it first");
 }

@@ -54,7 +54,7 @@ fn open<'a>(
     progress: &'a mut dyn FnMut(u64),
 ) -> io::Result<Option<Box<dyn Read + 'a>>> {
     let file = File::open(&given.path)?;
-    // The handles share a position, which `zip::Entry::only` leaves at the entry's data.
+    // The handles share a position, which `zip::only_file` moves to the entry's data.
     let input = BufReader::with_capacity(
         128 << 10,
         Counted {
@@ -64,7 +64,7 @@ fn open<'a>(
     );
     Ok(Some(match given.kind {
         Kind::Packed(packing @ (Packing::Gzip | Packing::Zstd)) => decompress(packing, input)?,
-        Kind::Packed(Packing::Zip) => Box::new(zip::Entry::only(&file)?.reader(input)?),
+        Kind::Packed(Packing::Zip) => zip::only_file(&file, input)?,
         _ => return Ok(None),
     }))
 }
