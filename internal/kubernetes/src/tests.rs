@@ -216,6 +216,7 @@ fn cbor_has_kubernetes_types() {
     assert_eq!(cbor::decode(items), Ok(expected));
     for invalid in [
         &b"\x9b\xff\xff\xff\xff\xff\xff\xff\xff"[..],
+        b"\x5b\x7f\xff\xff\xff\xff\xff\xff\xff",
         b"\x01\x01",
         b"\xa1\x01\x01",
         b"\xf9\x7c\x00",
@@ -272,6 +273,12 @@ fn size_and_depth_are_limited() {
     assert_unreadable(&deflated(b"", 1 << 30), "MiB");
     let wide = stored("v1", "Pod", &message(&[(2, &b"\x12\0".repeat(600_000))]));
     assert_unreadable(&wide, "elements");
+    let wide = [
+        b"\xd9\xd9\xf7\xa1\x4aapiVersion\x9f",
+        &vec![0; 600_000][..],
+        b"\xff",
+    ];
+    assert_unreadable(&wide.concat(), "elements");
     // A schema's field 28 is `not`.
     let schema = (0..1000).fold(Vec::new(), |inner, _| message(&[(28, &inner)]));
     let spec = message(&[(2, &message(&[(5, &message(&[(1, &schema)]))]))]);
