@@ -9,10 +9,10 @@
 //! # Not here
 //! Baggage, spans of watchers and of leases that are renewed, and events within spans.
 
+mod attribute;
 mod config;
 mod export;
 mod operation;
-mod otlp;
 mod parent;
 mod words;
 
@@ -23,16 +23,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
+use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
+use opentelemetry_proto::tonic::trace::v1::{Span, SpanFlags, Status};
 use tokio::sync::mpsc;
 use varve_rpc::{Code, Method, RequestCtx};
 
 pub use config::{RATE_BASE, TracingConfig};
-use otlp::Span;
 use parent::Parent;
 use words::Words;
 
 /// Spans that may wait for the collector; those beyond are dropped.
 const QUEUE: usize = 2048;
+/// The flags of every span: the W3C trace flag `sampled`, and that it is known whether the parent is remote.
+const FLAGS: u32 = 1 | SpanFlags::ContextHasIsRemoteMask as u32;
 
 /// Begins spans. Clones share everything.
 #[derive(Clone, Debug)]
@@ -95,24 +99,23 @@ impl Tracer {
             Some(_) => return None,
             None => self.new_trace()?,
         };
-        let mut flags = otlp::SAMPLED | otlp::KNOWS_IF_REMOTE;
+        let mut flags = FLAGS;
         if parent.is_some() {
-            flags |= otlp::IS_REMOTE;
+            flags |= SpanFlags::ContextIsRemoteMask as u32;
         }
         let (parent_span_id, trace_state) =
-            parent.map_or_default(|parent| (Bytes::copy_from_slice(&parent.span_id), parent.state));
+            parent.map_or_default(|parent| (parent.span_id.to_vec(), parent.state));
         let span = Span {
-            trace_id: Bytes::copy_from_slice(&trace_id),
+            trace_id: trace_id.to_vec(),
             span_id: self.shared.new_id(),
             trace_state,
             parent_span_id,
             name: format!("{}/{}", ctx.method.service(), ctx.method.name()),
-            kind: otlp::SERVER,
+            kind: SpanKind::Server.into(),
             start_time_unix_nano: unix_nanos(),
-            end_time_unix_nano: 0,
             attributes: self.shared.words.begun(ctx),
-            status: None,
             flags,
+            ..Span::default()
         };
         Some(Box::new(OpenSpan {
             span,
@@ -138,8 +141,8 @@ impl Tracer {
 
 impl Shared {
     /// The id of a span that begins here.
-    fn new_id(&self) -> Bytes {
-        Bytes::copy_from_slice(&self.number().to_be_bytes())
+    fn new_id(&self) -> Vec<u8> {
+        self.number().to_be_bytes().to_vec()
     }
 
     /// Never zero, which means "none".
@@ -161,12 +164,12 @@ impl OpenSpan {
             trace_state: self.span.trace_state.clone(),
             parent_span_id: self.span.span_id.clone(),
             name: name.to_owned(),
-            kind: otlp::INTERNAL,
+            kind: SpanKind::Internal.into(),
             start_time_unix_nano: unix_nanos(),
-            end_time_unix_nano: 0,
             attributes,
-            status: Some(otlp::Status::default()),
-            flags: otlp::SAMPLED | otlp::KNOWS_IF_REMOTE,
+            status: Some(Status::default()),
+            flags: FLAGS,
+            ..Span::default()
         });
     }
 
@@ -181,14 +184,11 @@ impl OpenSpan {
         let took = u64::try_from(began.elapsed().as_nanos()).unwrap_or(u64::MAX);
         span.end_time_unix_nano = span.start_time_unix_nano.saturating_add(took);
         span.attributes.push(shared.words.ended(code));
-        span.status = Some(otlp::Status {
-            message: String::new(),
-            code: 0,
-        });
+        span.status = Some(Status::default());
         if is_servers_fault(code) {
-            span.status = Some(otlp::Status {
+            span.status = Some(Status {
                 message: message.to_owned(),
-                code: otlp::ERROR,
+                code: StatusCode::Error.into(),
             });
         }
         // What is refused for its form is never begun.

@@ -6,16 +6,17 @@
 
 use std::time::Duration;
 
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::InstrumentationScope;
+use opentelemetry_proto::tonic::resource::v1::Resource;
+use opentelemetry_proto::tonic::trace::v1::{ResourceSpans, ScopeSpans, Span};
 use tokio::sync::mpsc::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 use varve_client::{Client, Code, Method};
 use varve_proto::prost::Message as _;
 
+use super::attribute;
 use super::config::TracingConfig;
-use super::otlp::{
-    ExportTraceServiceRequest, InstrumentationScope, KeyValue, Resource, ResourceSpans, ScopeSpans,
-    Span,
-};
 
 const EXPORT: Method = Method::once("/opentelemetry.proto.collector.trace.v1.TraceService/Export");
 /// Spans sent at once.
@@ -92,11 +93,14 @@ async fn gather(spans: &mut Receiver<Span>, batch: &mut Vec<Span>) -> bool {
 }
 
 fn resource(config: &TracingConfig) -> Resource {
-    let mut attributes = vec![KeyValue::text("service.name", &config.service_name)];
+    let mut attributes = vec![attribute::text("service.name", &config.service_name)];
     if let Some(id) = &config.instance_id {
-        attributes.push(KeyValue::text("service.instance.id", id));
+        attributes.push(attribute::text("service.instance.id", id));
     }
-    Resource { attributes }
+    Resource {
+        attributes,
+        ..Resource::default()
+    }
 }
 
 struct Collector {
@@ -115,9 +119,12 @@ impl Collector {
                     scope: Some(InstrumentationScope {
                         name: "varve".to_owned(),
                         version: env!("CARGO_PKG_VERSION").to_owned(),
+                        ..InstrumentationScope::default()
                     }),
                     spans,
+                    ..ScopeSpans::default()
                 }],
+                ..ResourceSpans::default()
             }],
         }
     }

@@ -3,6 +3,7 @@
 //! Source: etcd `server/etcdserver/{v3_server,tracing}.go` of 3.7.
 
 use bytes::Bytes;
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
     CompactionRequest, DeleteRangeRequest, LeaseGrantRequest, LeaseRevokeRequest, PutRequest,
@@ -11,7 +12,7 @@ use varve_proto::etcdserverpb::{
 use varve_proto::prost::Message as _;
 use varve_rpc::Method;
 
-use super::otlp::KeyValue;
+use super::attribute;
 
 /// Name and attributes of the operation that a call asks for; none for calls without such a span, and for messages that
 /// cannot be read.
@@ -21,7 +22,7 @@ pub(super) fn of(method: Method, message: &Bytes) -> Option<(&'static str, Vec<K
         Method::Range => ("range", {
             let range = RangeRequest::decode(message).ok()?;
             let mut attributes = listed(&range);
-            attributes.push(KeyValue::flag("keys_only", range.keys_only));
+            attributes.push(attribute::flag("keys_only", range.keys_only));
             attributes
         }),
         Method::RangeStream => {
@@ -30,7 +31,7 @@ pub(super) fn of(method: Method, message: &Bytes) -> Option<(&'static str, Vec<K
         }
         Method::Put => {
             let put = PutRequest::decode(message).ok()?;
-            ("put", vec![KeyValue::text("key", &text(&put.key))])
+            ("put", vec![attribute::text("key", &text(&put.key))])
         }
         Method::DeleteRange => {
             let delete = DeleteRangeRequest::decode(message).ok()?;
@@ -40,22 +41,22 @@ pub(super) fn of(method: Method, message: &Bytes) -> Option<(&'static str, Vec<K
         Method::Compact => {
             let compact = CompactionRequest::decode(message).ok()?;
             let attributes = vec![
-                KeyValue::flag("is_physical", compact.physical),
-                KeyValue::number("rev", compact.revision),
+                attribute::flag("is_physical", compact.physical),
+                attribute::number("rev", compact.revision),
             ];
             ("compact", attributes)
         }
         Method::LeaseGrant => {
             let grant = LeaseGrantRequest::decode(message).ok()?;
             let attributes = vec![
-                KeyValue::number("id", grant.id),
-                KeyValue::number("ttl", grant.ttl),
+                attribute::number("id", grant.id),
+                attribute::number("ttl", grant.ttl),
             ];
             ("lease_grant", attributes)
         }
         Method::LeaseRevoke => {
             let revoke = LeaseRevokeRequest::decode(message).ok()?;
-            ("lease_revoke", vec![KeyValue::number("id", revoke.id)])
+            ("lease_revoke", vec![attribute::number("id", revoke.id)])
         }
         _ => return None,
     })
@@ -64,17 +65,17 @@ pub(super) fn of(method: Method, message: &Bytes) -> Option<(&'static str, Vec<K
 fn listed(range: &RangeRequest) -> Vec<KeyValue> {
     let mut attributes = Vec::from(keys(&range.key, &range.range_end));
     attributes.extend([
-        KeyValue::number("rev", range.revision),
-        KeyValue::number("limit", range.limit),
-        KeyValue::flag("count_only", range.count_only),
+        attribute::number("rev", range.revision),
+        attribute::number("limit", range.limit),
+        attribute::flag("count_only", range.count_only),
     ]);
     attributes
 }
 
 fn keys(begin: &[u8], end: &[u8]) -> [KeyValue; 2] {
     [
-        KeyValue::text("range_begin", &text(begin)),
-        KeyValue::text("range_end", &text(end)),
+        attribute::text("range_begin", &text(begin)),
+        attribute::text("range_end", &text(end)),
     ]
 }
 
@@ -88,14 +89,14 @@ fn txn(txn: &TxnRequest) -> Vec<KeyValue> {
         operations.all(|operation| matches!(operation.request, Some(Request::RequestRange(_))));
     let count = |items: usize| i64::try_from(items).unwrap_or(i64::MAX);
     vec![
-        KeyValue::text("compare_first_key", &first(compared)),
-        KeyValue::text("success_first_key", &first(done)),
-        KeyValue::text("success_first_type", kind),
-        KeyValue::number("success_first_lease", lease),
-        KeyValue::number("compare_len", count(txn.compare.len())),
-        KeyValue::number("success_len", count(txn.success.len())),
-        KeyValue::number("failure_len", count(txn.failure.len())),
-        KeyValue::flag("read_only", only_reads),
+        attribute::text("compare_first_key", &first(compared)),
+        attribute::text("success_first_key", &first(done)),
+        attribute::text("success_first_type", kind),
+        attribute::number("success_first_lease", lease),
+        attribute::number("compare_len", count(txn.compare.len())),
+        attribute::number("success_len", count(txn.success.len())),
+        attribute::number("failure_len", count(txn.failure.len())),
+        attribute::flag("read_only", only_reads),
     ]
 }
 

@@ -1,7 +1,6 @@
 use http::HeaderMap;
 use varve_rpc::{Budget, Method, Peer};
 
-use super::otlp::KeyValue;
 use super::*;
 
 fn tracer(sampling_rate: u32) -> (Tracer, mpsc::Receiver<Span>) {
@@ -60,13 +59,13 @@ fn a_span_says_how_its_call_ended() {
     for (code, status, message) in [
         (Code::Ok, 0, ""),
         (Code::NotFound, 0, ""),
-        (Code::Unavailable, otlp::ERROR, "why"),
+        (Code::Unavailable, 2, "why"),
     ] {
         tracer.begin(&call(None)).unwrap().end(code, "why");
         let span = waiting.try_recv().unwrap();
         assert!(span.end_time_unix_nano >= span.start_time_unix_nano);
         assert_eq!(span.name, "etcdserverpb.KV/Range");
-        let expected = KeyValue::number("rpc.grpc.status_code", code as i64);
+        let expected = attribute::number("rpc.grpc.status_code", code as i64);
         assert_eq!(span.attributes.last(), Some(&expected));
         let ended = span.status.unwrap();
         assert_eq!((ended.code, &*ended.message), (status, message));

@@ -4,9 +4,10 @@
 
 use std::net::SocketAddr;
 
+use opentelemetry_proto::tonic::common::v1::KeyValue;
 use varve_rpc::{Code, RequestCtx};
 
-use super::otlp::KeyValue;
+use super::attribute;
 
 /// Which words are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,17 +23,17 @@ impl Words {
         let (mut attributes, names, address) = match self {
             Self::Of36 => (
                 vec![
-                    KeyValue::text("rpc.service", service),
-                    KeyValue::text("rpc.method", name),
-                    KeyValue::text("rpc.system", "grpc"),
+                    attribute::text("rpc.service", service),
+                    attribute::text("rpc.method", name),
+                    attribute::text("rpc.system", "grpc"),
                 ],
                 ["net.sock.peer.addr", "net.sock.peer.port"],
                 ctx.peer.address,
             ),
             Self::Of37 => (
                 vec![
-                    KeyValue::text("rpc.method", &format!("{service}/{name}")),
-                    KeyValue::text("rpc.system.name", "grpc"),
+                    attribute::text("rpc.method", &format!("{service}/{name}")),
+                    attribute::text("rpc.system.name", "grpc"),
                 ],
                 ["server.address", "server.port"],
                 ctx.peer.local,
@@ -45,16 +46,16 @@ impl Words {
     /// The attribute that says how it ended.
     pub(super) fn ended(self, code: Code) -> KeyValue {
         match self {
-            Self::Of36 => KeyValue::number("rpc.grpc.status_code", code as i64),
-            Self::Of37 => KeyValue::text("rpc.response.status_code", &canonical(code)),
+            Self::Of36 => attribute::number("rpc.grpc.status_code", code as i64),
+            Self::Of37 => attribute::text("rpc.response.status_code", &canonical(code)),
         }
     }
 }
 
 fn at([ip, port]: [&str; 2], address: SocketAddr) -> [KeyValue; 2] {
     [
-        KeyValue::text(ip, &address.ip().to_string()),
-        KeyValue::number(port, address.port().into()),
+        attribute::text(ip, &address.ip().to_string()),
+        attribute::number(port, address.port().into()),
     ]
 }
 
