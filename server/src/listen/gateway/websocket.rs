@@ -12,9 +12,6 @@ use std::future::Future;
 use std::io;
 use std::pin::pin;
 
-use aws_lc_rs::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
@@ -23,13 +20,12 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::sync::mpsc;
+use tungstenite::handshake::derive_accept_key;
 use varve_rpc::{HttpBody, ReadBudget};
 
 use super::answer::Answer;
 use frame::Frame;
 
-/// What RFC 6455 has servers append to the client's key.
-const GUID: &[u8] = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11";
 /// The only version of the protocol.
 const VERSION: &str = "13";
 /// Answers to pings that may wait; more pings than that get none.
@@ -73,7 +69,8 @@ where
     }) else {
         return refused();
     };
-    let Ok(accept) = HeaderValue::from_str(&accept(key.as_bytes())) else {
+    // tungstenite's handshake requires a key of 16 bytes, while etcd 3.4 and 3.5.1 accept any (`any_key_is_accepted`).
+    let Ok(accept) = HeaderValue::from_str(&derive_accept_key(key.as_bytes())) else {
         return refused();
     };
     let protocol = headers.get(header::SEC_WEBSOCKET_PROTOCOL);
@@ -98,12 +95,6 @@ where
         headers.insert(header::SEC_WEBSOCKET_PROTOCOL, protocol);
     }
     response
-}
-
-/// The proof that we know what a WebSocket is.
-fn accept(key: &[u8]) -> String {
-    let proof = digest(&SHA1_FOR_LEGACY_USE_ONLY, &[key, GUID].concat());
-    STANDARD.encode(proof)
 }
 
 fn refused() -> Response<HttpBody> {

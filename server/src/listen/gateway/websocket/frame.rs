@@ -1,22 +1,16 @@
 //! Frames of a WebSocket, as a server reads and writes them.
 //!
-//! # Layout
-//! One byte of flags and kind, one of mask and length, then a longer length (2 or 8 bytes, big-endian) if there is one.
-//! Clients add 4 bytes that mask the payload; servers do not.
+//! tungstenite parses and formats the headers, but the caller owns the buffer. tungstenite's reader allocates the length
+//! that a header announces before the memory budget has granted it, and never frees it
+//! (`an_announced_length_allocates_nothing`).
 #![deny(clippy::indexing_slicing, clippy::as_conversions)]
 
-use std::io;
+use std::io::{self, Cursor};
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
+use tungstenite::protocol::frame::FrameHeader;
+use tungstenite::protocol::frame::coding::{CloseCode, Control, Data, OpCode};
 
-/// Last frame of a message.
-const FINAL: u8 = 0x80;
-/// Flags that only extensions use.
-const RESERVED: u8 = 0x70;
-const MASKED: u8 = 0x80;
-const TEXT: u8 = 1;
-const CLOSE: u8 = 8;
-const PONG: u8 = 10;
 /// Longest payload of a frame that controls the connection.
 const CONTROL_BYTES: u64 = 125;
 
@@ -35,54 +29,42 @@ pub(super) enum Frame {
 /// # Errors
 /// When the client breaks the protocol, or sends more than `limit_bytes` at once.
 pub(super) fn take(buffer: &mut BytesMut, limit_bytes: usize) -> io::Result<Option<Frame>> {
-    let mut rest: &[u8] = buffer;
-    let (Ok(first), Ok(second)) = (rest.try_get_u8(), rest.try_get_u8()) else {
+    let mut cursor = Cursor::new(&buffer[..]);
+    let parsed = FrameHeader::parse(&mut cursor).map_err(|error| broken(&error.to_string()))?;
+    let Some((header, length)) = parsed else {
         return Ok(None);
     };
-    let length = match second & !MASKED {
-        126 => rest.try_get_u16().map(u64::from),
-        127 => rest.try_get_u64(),
-        short => Ok(u64::from(short)),
-    };
-    let (Ok(length), Ok(mask)) = (length, rest.try_get_u32()) else {
-        return Ok(None);
-    };
-    let kind = first & 0x0f;
-    let is_control = kind >= CLOSE;
-    if first & RESERVED != 0 || second & MASKED == 0 {
+    let (Some(mask), false) = (header.mask, header.rsv1 || header.rsv2 || header.rsv3) else {
         return Err(broken("frame is unmasked or uses an unsupported extension"));
-    }
-    if is_control && (length > CONTROL_BYTES || first & FINAL == 0) {
+    };
+    if matches!(header.opcode, OpCode::Control(_)) && (length > CONTROL_BYTES || !header.is_final) {
         return Err(broken("control frame is too large or fragmented"));
     }
     let length = usize::try_from(length).unwrap_or(usize::MAX);
     if length > limit_bytes {
         return Err(broken("frame is too large"));
     }
-    if rest.len() < length {
+    let received = cursor.remaining();
+    if received < length {
         return Ok(None);
     }
-    let head = buffer.len() - rest.len();
-    buffer.advance(head);
+    buffer.advance(buffer.len() - received);
     let mut payload = buffer.split_to(length);
-    for (byte, mask) in payload
-        .iter_mut()
-        .zip(mask.to_be_bytes().into_iter().cycle())
-    {
+    for (byte, mask) in payload.iter_mut().zip(mask.into_iter().cycle()) {
         *byte ^= mask;
     }
-    Ok(Some(match kind {
+    Ok(Some(match header.opcode {
         // A continuation, text or bytes: what matters is JSON.
-        0..=2 => {
-            if first & FINAL != 0 {
+        OpCode::Data(_) => {
+            if header.is_final {
                 payload.put_u8(b'\n');
             }
             Frame::Data(payload.freeze())
         }
-        CLOSE => Frame::Close,
-        9 => Frame::Ping(payload.freeze()),
-        PONG => Frame::Pong,
-        _ => return Err(broken("unknown frame opcode")),
+        OpCode::Control(Control::Ping) => Frame::Ping(payload.freeze()),
+        OpCode::Control(Control::Pong) => Frame::Pong,
+        // The parser has rejected the reserved opcodes.
+        OpCode::Control(_) => Frame::Close,
     }))
 }
 
@@ -91,35 +73,38 @@ fn broken(what: &str) -> io::Error {
 }
 
 /// A message of text.
-pub(super) fn text(text: &str) -> BytesMut {
-    frame(TEXT, text.as_bytes())
+pub(super) fn text(text: &str) -> Vec<u8> {
+    frame(OpCode::Data(Data::Text), text.as_bytes())
 }
 
 /// The answer to a ping.
-pub(super) fn pong(payload: &[u8]) -> BytesMut {
-    frame(PONG, payload)
+pub(super) fn pong(payload: &[u8]) -> Vec<u8> {
+    frame(OpCode::Control(Control::Pong), payload)
 }
 
 /// The end, which is a normal one or the client's fault.
-pub(super) fn close(is_normal: bool) -> BytesMut {
-    let reason: u16 = if is_normal { 1000 } else { 1002 };
-    frame(CLOSE, &reason.to_be_bytes())
+pub(super) fn close(is_normal: bool) -> Vec<u8> {
+    let code = if is_normal {
+        CloseCode::Normal
+    } else {
+        CloseCode::Protocol
+    };
+    frame(
+        OpCode::Control(Control::Close),
+        &u16::from(code).to_be_bytes(),
+    )
 }
 
-fn frame(kind: u8, payload: &[u8]) -> BytesMut {
-    let mut frame = BytesMut::with_capacity(payload.len() + 10);
-    frame.put_u8(FINAL | kind);
-    match (u8::try_from(payload.len()), u16::try_from(payload.len())) {
-        (Ok(length @ 0..126), _) => frame.put_u8(length),
-        (_, Ok(length)) => {
-            frame.put_u8(126);
-            frame.put_u16(length);
-        }
-        _ => {
-            frame.put_u8(127);
-            frame.put_u64(u64::try_from(payload.len()).unwrap_or(u64::MAX));
-        }
-    }
+fn frame(opcode: OpCode, payload: &[u8]) -> Vec<u8> {
+    let header = FrameHeader {
+        opcode,
+        ..FrameHeader::default()
+    };
+    let length = u64::try_from(payload.len()).unwrap_or(u64::MAX);
+    let mut frame = Vec::with_capacity(header.len(length) + payload.len());
+    header
+        .format(length, &mut frame)
+        .expect("a vector accepts every write");
     frame.extend_from_slice(payload);
     frame
 }

@@ -7,11 +7,20 @@ use super::*;
 use crate::listen::gateway::answer;
 
 #[test]
-fn the_key_is_accepted_as_in_the_rfc() {
-    assert_eq!(
-        accept(b"dGhlIHNhbXBsZSBub25jZQ=="),
-        "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="
-    );
+fn any_key_is_accepted() {
+    // The first is the example of RFC 6455. The second has 3 bytes instead of 16.
+    for (key, accept) in [
+        ("dGhlIHNhbXBsZSBub25jZQ==", "s3pPLMBiTxaQ9kYGzzhZRbK+xOo="),
+        ("a2V5", "acoMowsaMs4gzl5sy2uaF1804GA="),
+    ] {
+        let request = Request::get("/v3/watch")
+            .header(header::SEC_WEBSOCKET_VERSION, VERSION)
+            .header(header::SEC_WEBSOCKET_KEY, key)
+            .body(HttpBody::default())
+            .unwrap();
+        let response = run(async { upgrade(request, 100, budget(), echo) });
+        assert_eq!(response.headers()[header::SEC_WEBSOCKET_ACCEPT], accept);
+    }
 }
 
 #[test]

@@ -1,8 +1,15 @@
+use tungstenite::protocol::frame::FrameSocket;
+
 use super::*;
+
+const FINAL: u8 = 0x80;
+const MASKED: u8 = 0x80;
+const TEXT: u8 = 1;
+const CLOSE: u8 = 8;
 
 /// A frame as clients send it.
 pub(crate) fn masked(first: u8, payload: &[u8]) -> Vec<u8> {
-    let mut bytes = frame(first, payload).to_vec();
+    let mut bytes = frame(OpCode::Data(Data::Binary), payload);
     bytes[0] = first;
     bytes[1] |= MASKED;
     let head = bytes.len() - payload.len();
@@ -65,4 +72,18 @@ fn a_client_that_breaks_the_protocol_is_refused() {
     let mut claims = vec![FINAL | TEXT, MASKED | 127];
     claims.extend([0xff; 12]);
     assert!(refused(&claims), "a frame longer than memory");
+}
+
+#[test]
+fn an_announced_length_allocates_nothing() {
+    let length = 1 << 20;
+    let start = &masked(FINAL | TEXT, &vec![0; length])[..20];
+    let mut buffer = BytesMut::from(start);
+    assert_eq!(take(&mut buffer, length).unwrap(), None);
+    assert_eq!(buffer.capacity(), start.len());
+
+    // Once this fails, tungstenite's reader may be able to replace `take`.
+    let mut socket = FrameSocket::new(start);
+    assert!(socket.read(Some(length)).unwrap().is_none());
+    assert!(socket.into_inner().1.capacity() >= length);
 }
