@@ -1,7 +1,8 @@
 //! The only way to build a normal Raft log entry.
 //!
 //! A [`Proposal`] is encoded from a decoded request, never copied from a client's bytes. It therefore has no unknown
-//! or repeated fields, explicit defaults or invalid UTF-8, which etcd's releases decode differently.
+//! or repeated fields, explicit defaults or invalid UTF-8, which etcd's releases decode differently. The exception is
+//! the salt of a plaintext password: every release keeps the last value of a repeated string.
 //!
 //! # Invariants
 //! 1. Every release from [`Context::oldest`] on understands the entry.
@@ -21,7 +22,7 @@ use varve_v2store::Request as V2Request;
 
 use crate::apply::compat::minor;
 use crate::apply::request::{RequestKind, envelope, request_error};
-use crate::auth::Identity;
+use crate::auth::{Identity, credentials};
 
 pub use context::{Context, Rejection};
 pub use requests::{Proposable, decode};
@@ -70,6 +71,12 @@ impl Proposal {
         };
         let user = (&who.user[..], revision);
         let entry = envelope(kind, id, user, request.size(), |out| request.write(out));
+        let entry = match kind {
+            RequestKind::AuthUserAdd | RequestKind::AuthUserChangePassword => {
+                credentials::salt(entry)
+            }
+            _ => entry,
+        };
         Ok(Self { id, entry })
     }
 

@@ -34,7 +34,7 @@ pub(crate) fn report(
     let scan = LogScan::read(fs, &dir.wal, depth)?;
     let last_index = scan.last_index().max(committed);
     Ok(History {
-        anchor: scan.at(commit.min(committed)),
+        anchor: scan.public_at(commit.min(committed)),
         committed,
         last_index,
         last_term: scan.at(last_index).map_or(0, |last| last.term),

@@ -188,7 +188,7 @@ pub(crate) struct HistoryRequest {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct History {
-    /// The entry at the lower of both commit indexes, if the WAL has it.
+    /// The entry at the lower of both commit indexes, if the WAL has it. Its fingerprint can be unknown.
     pub(crate) anchor: Option<Position>,
     pub(crate) committed: u64,
     pub(crate) last_index: u64,

@@ -223,6 +223,30 @@ fn only_a_3_4_cluster_logs_plaintext_passwords() {
 }
 
 #[test]
+fn a_password_and_an_archived_entry_do_not_determine_its_fingerprint() {
+    let group = single("3.4");
+    let check = |password: &str| {
+        let logged = last_entry(&group);
+        let archived = varve_machine::auth::credentials::remove(&logged, 4);
+        let archived = archived.unwrap().unwrap();
+        let mut guess = InternalRaftRequest::decode(&*archived).unwrap();
+        assert_eq!(guess.encode_to_vec(), archived);
+        if let Some(add) = &mut guess.auth_user_add {
+            add.password = password.to_owned();
+        }
+        if let Some(change) = &mut guess.auth_user_change_password {
+            change.password = password.to_owned();
+        }
+        assert_eq!(guess, InternalRaftRequest::decode(&*logged).unwrap());
+        assert!(guess.encoded_len() + 32 <= logged.len());
+    };
+    group.ctl(&[0], &["user", "add", "u:first"]);
+    check("first");
+    group.set_password(0, "u", "second");
+    check("second");
+}
+
+#[test]
 fn a_3_4_cluster_rejects_newer_requests() {
     let group = single("3.4");
     assert_not_logged(&group, Method::AuthStatus, b"", Code::Unimplemented);

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use varve_archive::Position;
 use varve_machine::apply::conf_change::preview;
+use varve_machine::auth::credentials::is_guessable;
 use varve_proto::etcdserverpb::Metadata;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
@@ -46,6 +47,8 @@ pub struct LogScan {
     pub hard_state: HardState,
     /// The last consecutive run of entries that agrees with the snapshot records.
     marks: Vec<Position>,
+    /// The indexes in that run whose fingerprints could test a guess of a password, in ascending order.
+    secret: Vec<u64>,
     /// The conf changes in that run.
     pub changes: Vec<Entry>,
     last_snapshot: u64,
@@ -145,6 +148,15 @@ impl LogScan {
         Some(self.marks[self.position(index)?])
     }
 
+    /// Like [`at`](Self::at), for a caller without credentials. A fingerprint that could reveal a password is unknown.
+    pub fn public_at(&self, index: u64) -> Option<Position> {
+        let position = self.at(index)?;
+        Some(match self.secret.binary_search(&index) {
+            Ok(_) => Position::from_words([index, position.term, 0]),
+            Err(_) => position,
+        })
+    }
+
     /// Whether `entry` is the log's entry at its index, and not one that was overwritten.
     pub(crate) fn has(&self, entry: &Entry) -> bool {
         if let Ok(at) = self
@@ -202,6 +214,7 @@ impl LogScan {
 
     fn keep(&mut self, added: Added, depth: Depth) {
         while self.marks.pop_if(|old| added.discards(old.index)).is_some() {}
+        while self.secret.pop_if(|old| added.discards(*old)).is_some() {}
         while self
             .changes
             .pop_if(|old| added.discards(old.index))
@@ -210,6 +223,15 @@ impl LogScan {
         let Some(entry) = added.entry.filter(|_| depth != Depth::Snapshots) else {
             return;
         };
+        let is_secret = match entry.data.as_deref() {
+            Some(data @ [_, ..]) if entry.r#type() == EntryType::EntryNormal => is_guessable(data),
+            // The fingerprint of any other entry extends the previous one.
+            _ => self
+                .secret
+                .last()
+                .is_some_and(|last| last + 1 == entry.index),
+        };
+        self.secret.extend(is_secret.then_some(entry.index));
         if entry.r#type() != EntryType::EntryNormal {
             // The entry shares a large buffer with its neighbors.
             let data = entry.data.as_deref().map(Bytes::copy_from_slice);

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use serde_json::{Value, json};
 use varve_testkit::{HttpRequest, HttpResponse};
 
-use super::group::{Group, wait_for};
+use super::group::{Group, etcd_34, varve, wait_for};
 use super::operator::{wait_logged, wipe};
 use super::repair::{VALUE, assert_serves_the_value, cluster, stop_and_corrupt};
 use crate::certificates::Authority;
@@ -177,5 +177,43 @@ fn members_repair_and_rejoin_over_peer_tls_that_identifies_no_member() {
         let mut group = cluster_with(vec![binary(); 3], tls);
         assert_is_repaired_from_a_peer(&mut group, 2);
         assert_rejoins_after_a_wipe(&mut group, 2);
+    }
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn no_fingerprint_tests_a_password_that_etcd_3_4_logged() {
+    let mut group = Group::new(vec![varve("3.4"), etcd_34().unwrap()]).unwrap();
+    group.flags = vec!["--bcrypt-cost=4".to_owned()];
+    group.start_all();
+    group.wait_version("3.4");
+    let durable = |group: &Group| {
+        let status = group.ctl(&[1], &["endpoint", "status", "-w", "json"]);
+        let commit = super::group::field(&status, "raftIndex").unwrap();
+        wait_for("the entry in the WAL", || {
+            let text = post(group, 0, "/varve/history", &json!({"commit": commit})).text();
+            let anchor = serde_json::from_str::<Value>(&text).unwrap()["anchor"].take();
+            (anchor["index"] == commit).then_some(anchor["fingerprint"] != 0)
+        })
+    };
+    group.ctl(&[1], &["user", "add", "root:first"]);
+    assert!(!durable(&group));
+    // A conf change extends the fingerprint before it.
+    let (id, url) = (group.id(1, 1), group.seats[1].peer_url());
+    group.ctl(&[1], &["member", "update", &id, "--peer-urls", &url]);
+    assert!(!durable(&group));
+    group.set_password(1, "root", "second");
+    assert!(!durable(&group));
+    group.ctl(&[1], &["user", "grant-role", "root", "root"]);
+    assert!(durable(&group));
+
+    // etcd ignores the salt in Varve's entries.
+    group.ctl(&[0], &["user", "add", "u:third"]);
+    group.set_password(0, "root", "fourth");
+    group.ctl(&[1], &["auth", "enable"]);
+    for (login, user) in [("--user=u:third", "u"), ("--user=root:fourth", "root")] {
+        for seat in [0, 1] {
+            group.ctl(&[seat], &[login, "user", "get", user]);
+        }
     }
 }
