@@ -272,3 +272,48 @@ fn another_programs_nested_buckets_are_listed_and_not_called_damaged() {
             .contains("without etcd's data")
     );
 }
+
+#[test]
+fn password_hashes_are_masked_unless_they_are_requested() {
+    use prost::Message as _;
+
+    const SALT: &str = "N9qo8uLOickgx2ZMRZoMye";
+    let has_salt = |text: &str| text.contains(SALT) || text.contains("4e39716f38754c4f");
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
+    let mut member = Member::create(&dir.join("data"), Kind::Btree);
+    member.put("key", "value");
+    member.apply(|txn| {
+        // Enough users for pages of their own. The last record is truncated.
+        for number in 0..100 {
+            let name = format!("user{number}");
+            let user = varve_proto::authpb::User {
+                name: name.clone().into(),
+                password: format!("$2a$10${SALT}{}", "x".repeat(31)).into(),
+                ..Default::default()
+            };
+            let mut record = user.encode_to_vec();
+            record.truncate(if number < 99 { 100 } else { 50 });
+            txn.put_raw(varve_mvcc::schema::AUTH_USERS, name.into(), record.into());
+        }
+    });
+    member.close();
+
+    let users = |flags: &[&str]| {
+        let args = [&["iterate-bucket", "data", "authUsers"], flags].concat();
+        output(dir, &args)
+    };
+    for flags in [&[][..], &["--decode"], &["--json"], &["--json", "--decode"]] {
+        let text = users(flags);
+        assert!(text.lines().count() == 100 && !has_salt(&text), "{text}");
+    }
+    let shown = users(&["--show-password-hashes"]);
+    assert_eq!(shown.matches(SALT).count(), 100);
+
+    let pages = output(dir, &["pages", "data"]);
+    let leaves = pages.lines().filter(|line| line.contains("leaf"));
+    let mut args = vec!["page", "data"];
+    args.extend(leaves.filter_map(|line| line.split(' ').next()));
+    let text = output(dir, &args);
+    assert!(text.contains("user99") && !has_salt(&text), "{text}");
+}

@@ -55,10 +55,13 @@ fn read(dump: &Path, data: &Path, with_hashes: bool) -> Result<Vec<Value>> {
     let mut rows = Vec::new();
     for bucket in run(Command::new(dump).arg("list-bucket").arg(data))?.lines() {
         // The decoded form of a user has no password hash.
-        let decode = (bucket != "authUsers" || !with_hashes).then_some("--decode");
+        let form = if bucket == "authUsers" && with_hashes {
+            "--show-password-hashes"
+        } else {
+            "--decode"
+        };
         let text = run(Command::new(dump)
-            .args(["iterate-bucket", "--json"])
-            .args(decode)
+            .args(["iterate-bucket", "--json", form])
             .arg(data)
             .arg(bucket))?;
         for line in text.lines() {

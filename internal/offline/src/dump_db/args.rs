@@ -168,6 +168,9 @@ pub(super) struct Iterate {
     /// Print one JSON object per key-value pair
     #[arg(long)]
     pub(super) json: bool,
+    /// Do not mask the password hashes in the undecoded records of the bucket authUsers
+    #[arg(long)]
+    pub(super) show_password_hashes: bool,
 }
 
 /// Selects keys in a database.

@@ -10,7 +10,7 @@ use super::args::Iterate;
 use super::file::DbFile;
 use super::rows::Rows;
 use super::summary::Summary;
-use super::{decode, nested};
+use super::{decode, nested, user};
 use crate::console::Console;
 use crate::go_text::printable;
 use crate::json_text::bytes_value;
@@ -71,7 +71,11 @@ pub(super) fn iterate(file: &DbFile, args: &Iterate, console: &mut Console<'_>) 
         0 => u64::MAX,
         limit => limit,
     };
-    while let Some((key, value)) = next()? {
+    let masks_hashes = bucket == schema::AUTH_USERS.as_bytes() && !args.show_password_hashes;
+    while let Some((key, mut value)) = next()? {
+        if masks_hashes && !(args.decode && decode::text(bucket, &key, &value).is_some()) {
+            value = user::mask_hash(&value);
+        }
         if filter.is_set() {
             let row = KeyValue::decode(value.clone()).context("failed to decode a row")?;
             // A deletion has no value.

@@ -5,6 +5,7 @@ use varve_backend::bbolt::{BRANCH, FREELIST, LEAF, META, Meta};
 use varve_backend_btree::{LeafValue, PageContent, PageDump, PageInfo, PageKind, TreePage};
 
 use super::file::DbFile;
+use super::user::{is_user, mask_hash};
 use crate::console::Console;
 use crate::go_text::{go_quoted, hex, printable};
 
@@ -99,6 +100,9 @@ fn print(id: u64, page: &PageDump, console: &mut Console<'_>) -> Result<()> {
             writeln!(console.out, "Item Count: {}\n", items.len())?;
             for (key, value) in items {
                 let value = match value {
+                    LeafValue::Value(value) if is_user(key, value) => {
+                        text_or_hex(&mask_hash(value))
+                    }
                     LeafValue::Value(value) => text_or_hex(value),
                     LeafValue::Bucket { root, sequence } => format!("<pgid={root},seq={sequence}>"),
                     LeafValue::InlineBucket { sequence, .. } => format!("<pgid=0,seq={sequence}>"),
