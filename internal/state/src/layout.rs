@@ -36,6 +36,7 @@ pub const SNAP: &str = "snap";
 pub const REPAIR_JOURNAL: &str = "repair";
 /// Files that a repair moved aside.
 pub const QUARANTINE: &str = "corrupt";
+const ARCHIVE_REJECTED: &str = "archive-rejected";
 const FORCED: &str = "forced";
 const IDENTITY: &str = "identity";
 const JOIN: &str = "join";
@@ -63,7 +64,7 @@ pub const MEMBER_ENTRIES: [&str; 17] = [
     "archive",
     "archive-origin",
     "archive-outvoted",
-    "archive-rejected",
+    ARCHIVE_REJECTED,
 ];
 
 // In `member/snap`.
@@ -110,7 +111,7 @@ impl DataDir {
     }
 
     /// Like [`new`](Self::new), for a `member` directory that may have been renamed or moved.
-    pub(crate) fn with_member(root: &Path, member: PathBuf, wal_dir: Option<&Path>) -> Self {
+    pub fn with_member(root: &Path, member: PathBuf, wal_dir: Option<&Path>) -> Self {
         Self {
             root: root.to_owned(),
             wal: wal_dir.map_or_else(|| member.join(WAL), Path::to_owned),
@@ -162,6 +163,11 @@ impl DataDir {
     /// Records that every start since an earlier one had `--force-new-cluster`.
     pub fn forced(&self) -> PathBuf {
         self.member().join(FORCED)
+    }
+
+    /// The members whose archived data an operator has rejected.
+    pub fn archive_rejected(&self) -> PathBuf {
+        self.member().join(ARCHIVE_REJECTED)
     }
 
     /// The cluster ID and the member ID of a member with a separate WAL.

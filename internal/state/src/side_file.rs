@@ -78,6 +78,12 @@ impl SideFile {
             without: "--force-new-cluster removes all other members again",
         },
     };
+    pub const ARCHIVE_REJECTED: Self = Self {
+        path: DataDir::archive_rejected,
+        policy: Policy::OnlyRecord {
+            without: "restores can use the data that was rejected in favor of this member's, unless it has archived since",
+        },
+    };
     pub const JOURNAL: Self = Self {
         path: DataDir::repair_journal,
         policy: Policy::Finding {

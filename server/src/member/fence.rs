@@ -2,21 +2,21 @@
 //!
 //! The verdict is stored beside the database, so it survives a restart. It ends when the database is replaced, or matches a
 //! quorum's. A change of the voters proves nothing, unless it leaves only this member: that is how an operator keeps its data.
+use std::collections::BTreeSet;
 use std::io::ErrorKind::NotFound;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
+use varve_machine::StartError;
 use varve_raftnode::membership::{Cluster, to_json};
-use varve_state::layout::OUTVOTED_MARKER;
+use varve_state::layout::{DataDir, OUTVOTED_MARKER};
+use varve_state::side_file::SideFile;
 use varve_vfs::{DynFs, durable};
 
 use crate::seeded::RecoveryBug;
-
-/// The file in the member's directory that stores [`Fence::rejected_members`], as a JSON array.
-const REJECTED_FILE: &str = "archive-rejected";
 
 /// The contents of `member/snap/db.outvoted`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,14 +34,14 @@ pub(crate) struct Fence {
     is_set: AtomicBool,
     /// Whether the file was written. It changes under the lock of `verdict`.
     is_stored: AtomicBool,
-    member_dir: PathBuf,
-    rejected: Mutex<Vec<u64>>,
+    dir: DataDir,
+    rejected: Mutex<BTreeSet<u64>>,
 }
 
 impl Fence {
     /// A file that cannot be read still shows that there was a verdict.
-    pub(crate) fn load(fs: DynFs, snap_dir: &Path, cluster: &Cluster) -> Self {
-        let path = snap_dir.join(OUTVOTED_MARKER);
+    pub(crate) fn load(fs: DynFs, dir: DataDir, cluster: &Cluster) -> Result<Self, StartError> {
+        let path = dir.snap.join(OUTVOTED_MARKER);
         let verdict = match fs.read(&path) {
             _ if RecoveryBug::VerdictForgotten.is_enabled() => None,
             Err(error) if error.kind() == NotFound => None,
@@ -52,28 +52,18 @@ impl Fence {
                 Some(stored.unwrap_or(Verdict { auth_differs: true }))
             }
         };
-        let member_dir = snap_dir.parent().unwrap_or(snap_dir).to_owned();
-        // If the file is lost, the archive still has what it has received.
-        let rejected_path = member_dir.join(REJECTED_FILE);
-        let rejected = fs
-            .read(&rejected_path)
-            .and_then(|json| Ok(serde_json::from_slice(&json)?));
-        if let Err(error) = &rejected
-            && error.kind() != NotFound
-        {
-            tracing::error!(%error, path = %rejected_path.display(), "failed to read the members whose archived data was rejected");
-        }
+        let rejected = SideFile::ARCHIVE_REJECTED.read(&fs, &dir)?.found();
         let fence = Self {
             fs,
             path,
             verdict: watch::Sender::new(verdict),
             is_set: AtomicBool::new(verdict.is_some()),
             is_stored: AtomicBool::new(verdict.is_some()),
-            member_dir,
+            dir,
             rejected: Mutex::new(rejected.unwrap_or_default()),
         };
-        fence.review(cluster);
-        fence
+        fence.try_review(cluster)?;
+        Ok(fence)
     }
 
     pub(crate) fn is_set(&self) -> bool {
@@ -95,37 +85,45 @@ impl Fence {
 
     /// Ends the verdict if the database was replaced, which removes the file, or if this member is the only voter.
     pub(crate) fn review(&self, cluster: &Cluster) {
+        if let Err(error) = self.try_review(cluster) {
+            tracing::error!(%error, "failed to record that this member's data was kept; it stays outvoted until it is restarted");
+        }
+    }
+
+    fn try_review(&self, cluster: &Cluster) -> Result<(), StartError> {
         let is_replaced = || {
             self.is_stored.load(Ordering::Relaxed) && self.fs.exists(&self.path).is_ok_and(|it| !it)
         };
         let voters = cluster.voters().map(|voter| voter.id);
         if !self.is_set() {
-            return;
+            return Ok(());
         }
         if is_replaced() {
             self.set(None);
         } else if voters.eq([cluster.local_id]) {
-            self.reject(cluster.removed().collect());
+            self.reject_others(cluster)?;
             self.set(None);
         }
+        Ok(())
     }
 
-    /// The IDs of the members that had been removed when an operator last overrode a verdict.
+    /// The IDs of the removed members and the learners when an operator overrode a verdict.
     pub(crate) fn rejected_members(&self) -> Vec<u64> {
-        self.rejected.lock().clone()
+        self.rejected.lock().iter().copied().collect()
     }
 
     /// Records an override for the archive. This precedes the end of the verdict, so a crash repeats it.
-    fn reject(&self, members: Vec<u64>) {
-        let (path, json) = (self.member_dir.join(REJECTED_FILE), to_json(&members));
-        *self.rejected.lock() = members;
-        if let Err(error) = durable::write_file(&*self.fs, &path, json.as_bytes(), 0o600) {
-            tracing::error!(%error, path = %path.display(), "failed to store the rejected members");
-        }
+    fn reject_others(&self, cluster: &Cluster) -> Result<(), StartError> {
+        // A learner has the former quorum's data, and a single voter never outvotes it.
+        let learners = cluster.members().filter(|member| member.is_learner);
+        let mut rejected = self.rejected.lock();
+        rejected.extend(cluster.removed().chain(learners.map(|learner| learner.id)));
+        SideFile::ARCHIVE_REJECTED.write(&self.fs, &self.dir, &*rejected)?;
         // This member's bases from before the difference arose have the rejected data too.
-        if let Err(error) = varve_archive::note_verdict(&self.fs, &self.member_dir) {
+        if let Err(error) = varve_archive::note_verdict(&self.fs, &self.dir.member()) {
             tracing::warn!(%error, "failed to record that the archive has outvoted data");
         }
+        Ok(())
     }
 
     /// Changes the verdict, and stores it. The next call repeats a write that fails.
@@ -175,8 +173,9 @@ mod tests {
     }
 
     fn load(disk: &SimFs, ids: &[u64]) -> Fence {
-        durable::create_dir_all(&*disk.shared(), "/snap".as_ref(), 0o700).unwrap();
-        Fence::load(disk.shared(), "/snap".as_ref(), &cluster(ids))
+        let dir = DataDir::new("/".as_ref(), None);
+        durable::create_dir_all(&*disk.shared(), &dir.snap, 0o700).unwrap();
+        Fence::load(disk.shared(), dir, &cluster(ids)).unwrap()
     }
 
     fn fenced(disk: &SimFs) -> Fence {
@@ -216,5 +215,33 @@ mod tests {
         fence.review(&cluster(&[1]));
         assert!(!fence.is_set());
         assert!(!load(&disk, &[1, 2, 3]).is_set());
+    }
+
+    #[test]
+    fn an_override_rejects_the_remaining_learners() {
+        let disk = SimFs::new();
+        let mut kept = cluster(&[1]);
+        kept.restore_member(Member {
+            id: 4,
+            is_learner: true,
+            ..Member::default()
+        });
+        fenced(&disk).review(&kept);
+        let restarted = load(&disk, &[1]);
+        assert!(!restarted.is_set());
+        assert_eq!(restarted.rejected_members(), [4]);
+    }
+
+    #[test]
+    fn an_override_that_cannot_be_stored_is_repeated_by_the_next_start() {
+        let disk = SimFs::new();
+        let fence = fenced(&disk);
+        let obstacle = fence.dir.archive_rejected();
+        durable::create_dir_all(&*disk.shared(), &obstacle, 0o700).unwrap();
+        fence.review(&cluster(&[1]));
+        assert!(fence.is_set());
+        disk.shared().remove_dir_all(&obstacle).unwrap();
+        assert!(!load(&disk, &[1]).is_set());
+        assert_eq!(disk.shared().read(&obstacle).unwrap(), b"[]");
     }
 }

@@ -22,6 +22,7 @@ use varve_raftnode::membership::Member;
 use varve_state::database::{Database, consistent_index};
 pub(crate) use varve_state::directory::plan::refuse_removed;
 use varve_state::directory::plan::{Plan, Policy};
+use varve_state::layout::DataDir;
 use varve_v2store::Store as V2Store;
 
 use crate::config::{Config, EngineKind};
@@ -189,8 +190,8 @@ pub(crate) fn assemble(
     let v2 = Arc::new(RwLock::new(v2));
     let pins = Pins::new(store.clone(), database.kind, config.quota_bytes());
     pins.set_conf_state(&boot.conf_state);
-    let fence = Fence::load(database.fs.clone(), &database.dir, &membership.cluster);
-    let fence = Arc::new(fence);
+    let dir = DataDir::with_member(&config.data_dir, varve_vfs::parent_dir(&database.dir), None);
+    let fence = Arc::new(Fence::load(database.fs.clone(), dir, &membership.cluster)?);
     let parts = ApplierParts {
         store,
         cluster: Arc::clone(&cluster),

@@ -36,7 +36,12 @@ fn only_an_unreadable_finding_blocks_a_start() {
     member.start().stop();
     assert!(fs::read(path("identity")).unwrap().starts_with(b"["));
 
-    for name in findings {
+    // Nothing else has this file's contents, so corruption counts too.
+    fs::write(path("archive-rejected"), "{corrupt").unwrap();
+    let output = member.start_refused().output;
+    assert!(output.contains("member/archive-rejected"), "{output}");
+
+    for name in ["archive-rejected"].into_iter().chain(findings) {
         make_unreadable(name);
         let output = member.start_refused().output;
         assert!(

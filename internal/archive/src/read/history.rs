@@ -82,7 +82,7 @@ impl History {
     }
 
     /// Whether the timeline `name` was written by one of the [`Self::rejected_members`].
-    pub(super) fn is_rejected(&self, name: &str) -> bool {
+    pub(crate) fn is_rejected(&self, name: &str) -> bool {
         let timeline = self.timelines.iter().find(|it| it.name == name);
         let writer = timeline.and_then(|it| it.member_id());
         writer.is_some_and(|id| self.rejected_members().contains(&id))

@@ -159,3 +159,16 @@ fn an_override_leaves_another_branch_alone() {
     let restored = site.restore(Target::Latest, Some(rejected.archiver.timeline()));
     assert_eq!(restored.unwrap(), "abcdyz");
 }
+
+#[test]
+fn a_rejected_learner_does_not_prune_the_kept_members_base() {
+    let mut site = Site::new();
+    site.keep = Duration::from_secs(2);
+    let (learner, kept) = overridden(&mut site);
+    drop(kept);
+    for letter in "efghij".chars() {
+        learner.write(&letter.to_string());
+        learner.idle(100);
+    }
+    assert_eq!(site.latest(), "Xbcdefghij");
+}

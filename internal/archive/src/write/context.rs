@@ -116,7 +116,7 @@ impl Local {
 
 /// The bases that a quorum has outvoted. `verdict` has the rules.
 #[derive(Debug, Default)]
-pub(super) struct Verdict {
+pub(super) struct OutvotedBases {
     /// The sequence number of the latest base, including one that is being captured.
     pub(super) last_base: u64,
     /// The value for the manifest.
@@ -139,7 +139,7 @@ pub(super) struct Context {
     pub(super) key_check: Mutex<KeyCheck>,
     pub(super) usage: Mutex<Usage>,
     /// Locked before the manifest.
-    pub(super) verdict: Mutex<Verdict>,
+    pub(super) verdict: Mutex<OutvotedBases>,
     pub(super) is_canceled: AtomicBool,
 }
 

@@ -113,6 +113,13 @@ impl Pruner {
         });
         let forks = forks.count() as u64;
         context.health.competing.store(forks, Ordering::Relaxed);
+        // No restore uses this member's bases, so they cannot replace older ones.
+        if own.is_rejected(&context.timeline) {
+            tracing::warn!(
+                "an operator has rejected this member's data, so restores ignore its base snapshots and it prunes nothing; replace it"
+            );
+            return Ok(());
+        }
         let scope = Scope::new(
             context,
             &self.activity,
