@@ -97,13 +97,34 @@ impl MemberDisks {
         let device = |file: &dyn File| FileStat::of(file).ok().flatten().map(|stat| stat.device);
         let (before, in_archive, after) =
             (available(&*dir)?, available(archive), available(&*dir)?);
-        // Btrfs subvolumes, ZFS datasets and an overlay's layers have their own device numbers, but report one pool.
-        let pool = before.min(after).saturating_sub(POOL_TOLERANCE_BYTES)
-            ..=before.max(after).saturating_add(POOL_TOLERANCE_BYTES);
-        let is_shared = device(archive) == device(&*dir)
-            || in_archive.is_some_and(|bytes| pool.contains(&bytes));
-        is_shared.then_some(after)
+        let devices = [device(archive), device(&*dir)];
+        is_shared(devices, in_archive, [before, after]).then_some(after)
     }
+}
+
+/// Whether the archive and a directory share their space, given the directory's free bytes before and after the archive's.
+fn is_shared(
+    devices: [Option<u64>; 2],
+    in_archive: Option<u64>,
+    [before, after]: [u64; 2],
+) -> bool {
+    // Btrfs subvolumes, ZFS datasets and an overlay's layers have their own device numbers, but report one pool.
+    let pool = before.min(after).saturating_sub(POOL_TOLERANCE_BYTES)
+        ..=before.max(after).saturating_add(POOL_TOLERANCE_BYTES);
+    let are_volumes = devices.iter().all(|it| it.is_some_and(is_block_device));
+    devices[0] == devices[1] || !are_volumes && in_archive.is_some_and(|it| pool.contains(&it))
+}
+
+/// Linux gives the major number 0 to every file system that is not just one block device.
+#[cfg(target_os = "linux")]
+fn is_block_device(device: u64) -> bool {
+    rustix::fs::major(device) != 0
+}
+
+/// The volumes of an APFS container have ordinary device numbers.
+#[cfg(not(target_os = "linux"))]
+fn is_block_device(_: u64) -> bool {
+    false
 }
 
 impl SharedDisk for MemberDisks {
@@ -122,5 +143,24 @@ impl SharedDisk for MemberDisks {
             reserved_bytes: growth.saturating_add(wal.map_or(MIN_FREE_BYTES, |_| self.wal_needs())),
             copy_bytes,
         })
+    }
+}
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use rustix::fs::makedev;
+
+    use super::*;
+
+    #[test]
+    fn equal_free_space_does_not_make_two_block_devices_one() {
+        let [disk, other_disk, pooled, other_pooled] =
+            [(8, 1), (8, 17), (0, 40), (0, 41)].map(|(major, minor)| Some(makedev(major, minor)));
+        let shares = |devices, in_archive| is_shared(devices, Some(in_archive), [8 << 30; 2]);
+        assert!(!shares([disk, other_disk], 8 << 30));
+        assert!(shares([disk, disk], 1 << 30));
+        assert!(shares([pooled, other_pooled], 8 << 30));
+        assert!(shares([pooled, disk], 8 << 30));
+        assert!(!shares([pooled, other_pooled], 1 << 30));
     }
 }
