@@ -24,7 +24,13 @@ type Series = (&'static str, fn(u64) -> u64);
 const ABSENT: u64 = u64::MAX;
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 39] = [
+const SERIES: [Series; 42] = [
+    // The member is outvoted in minute 10 and repaired at once, and again from minute 20 to 39.
+    ("varve_server_outvoted", outvoted),
+    ("varve_archive_paused{reason=\"outvoted\"}", outvoted),
+    ("varve_archive_paused{reason=\"disk_space\"}", |minute| {
+        u64::from((60..80).contains(&minute))
+    }),
     // Scrapes fail during a restart in minute 10, and from minute 20 to 99. In minute 150, the pod is deleted.
     ("up{job=\"pods\",instance=\"a\"}", |minute| match minute {
         10 | 20..100 => 0,
@@ -160,7 +166,9 @@ const SERIES: [Series; 39] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 22] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 24] = [
+    ("VarveMemberOutvoted", &[22, 39], &[10, 12, 19, 40, 70]),
+    ("VarveArchivePaused", &[25, 39, 65], &[10, 15, 22, 40, 80]),
     ("VarveCommitsDeferred", &[21, 29], &[19, 31]),
     ("VarveDerivedFileFailed", &[27], &[19, 22, 31]),
     (
@@ -219,6 +227,10 @@ fn handshake_age(minute: u64, locked_out: u64) -> u64 {
 /// The flood lasts from minute 40 to 59, but every other scrape misses it.
 fn burst_then_flood(minute: u64) -> u64 {
     500 * u64::from(minute == 10 || (40..60).contains(&minute) && minute.is_multiple_of(2))
+}
+
+fn outvoted(minute: u64) -> u64 {
+    u64::from(matches!(minute, 10 | 20..40))
 }
 
 fn uptime(minute: u64) -> u64 {

@@ -95,6 +95,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has verified no recovery point for {{ $value | humanizeDuration }}"
           action: "Check that the archive destination is readable and writable, then run varveutl archive verify."
+      - alert: VarveArchivePaused
+        # A member that withholds only base snapshots still verifies recovery points, so it is not behind.
+        expr: varve_archive_paused > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} withholds uploads from its archive (reason: {{ $labels.reason }})"
+          action: "Run varvectl doctor. Give the member the archive's key (encryption), free space (disk_space) or a repair (outvoted)."
+      - alert: VarveMemberOutvoted
+        expr: varve_server_outvoted > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no clients, because its data differs from a quorum's"
+          action: "Compare its directory with another member's, using etcd-dump-db diff. If the quorum is right, repair or replace the member."
       - alert: VarveDiskSlowerThanPeers
         expr: varve_disk_state > 0
         for: 1m
