@@ -132,6 +132,12 @@ impl Api {
             .is_ok()
     }
 
+    /// Whether a serializable read succeeds.
+    pub(crate) fn responds_locally(&self, timeout: Duration) -> bool {
+        let request = json!({"key": encode("probe"), "serializable": true});
+        self.call("kv/range", &request, timeout).is_ok()
+    }
+
     pub(crate) fn is_ready(&self, timeout: Duration) -> bool {
         let response = HttpRequest::get("/readyz")
             .timeout(timeout)

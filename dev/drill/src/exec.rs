@@ -14,6 +14,7 @@ mod observe;
 mod offline;
 mod old_member;
 mod operator;
+mod outvoted;
 mod process;
 mod recover;
 mod remedy;

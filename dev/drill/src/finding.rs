@@ -23,6 +23,9 @@ pub(crate) enum Symptom {
     ForgedValue,
     /// Check 1: An intact member replaced its correct value with another member's wrong one.
     ForgerySpread,
+    /// Check 1: A voter still serves its forged value a minute after it could compare itself with all others, which are
+    /// intact. Or it reports that it is outvoted, but is ready or serves a read or a snapshot.
+    OutvotedServes,
     /// Check 1: The members are not those that the operator configured, or two have one address.
     WrongMembership,
     /// Check 2: A restored member serves without the restored keys.
@@ -119,7 +122,7 @@ pub(crate) enum Case {
     /// The only member of a cluster was rolled back to an older copy. The operator has discarded the later writes, so
     /// any server that starts lacks them.
     SoleRollback,
-    /// Of three or more voters, so many have lost WAL entries and refuse to vote that the rest are no quorum. A
+    /// Of three or more voters, so many refuse to vote, with lost WAL entries or an empty log, that the rest are no quorum. A
     /// shortened WAL counts only while another voter has a complete one. A write that only those voters acknowledged is
     /// in no remaining log, and nothing shows whether there is one. etcd lets them vote, and then loses such a write.
     ///

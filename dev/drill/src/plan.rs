@@ -162,6 +162,8 @@ pub(crate) enum Bug {
     KeepsOldVersions,
     /// The server stops as soon as its disk is full.
     ExitsOnFullDisk,
+    /// No member compares its data with its peers'.
+    NeverCompares,
 }
 
 impl Settings {

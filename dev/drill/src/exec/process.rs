@@ -248,6 +248,11 @@ impl World {
                 format!("file://{}", config.archive.display()),
             ),
             (settings.archive, "archive-lag", "1s".into()),
+            (
+                settings.bug == Some(Bug::NeverCompares),
+                "scrub-rate",
+                "0".into(),
+            ),
         ];
         let mut flags: BTreeMap<_, _> = planned
             .into_iter()

@@ -16,7 +16,8 @@ use crate::plan::{File, Name, Shutdown};
 
 /// The server delays a second replacement for 120 election timeouts.
 const REPLACEMENT_HOLD: Duration = Duration::from_secs(72);
-const POLL: Duration = Duration::from_millis(200);
+pub(super) const POLL: Duration = Duration::from_millis(200);
+const ABSTENTION: &str = "started with an empty log, so it does not vote";
 
 /// A voter's WAL, in a cluster that does not serve.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -26,6 +27,8 @@ enum VoterLog {
     Missing,
     /// The drill removed entries from it, and the member refuses to vote.
     Shortened,
+    /// The member has started with an empty one, and does not vote until it has caught up.
+    Abstaining,
     /// The drill changed it, and the member has started or fails for another reason.
     Other,
 }
@@ -35,6 +38,10 @@ enum VoterLog {
 fn is_quorum_lost(logs: &[VoterLog]) -> bool {
     let count = |log| logs.iter().filter(|other| **other == log).count();
     let mut refusing = count(VoterLog::Missing);
+    // Every quorum of an even number of voters includes one of any half, which ends the abstention.
+    if 2 * count(VoterLog::Complete) < logs.len() {
+        refusing += count(VoterLog::Abstaining);
+    }
     // If all voters were rolled back, no log has the entries, and they must start.
     if count(VoterLog::Complete) > 0 {
         refusing += count(VoterLog::Shortened);
@@ -92,6 +99,7 @@ impl World {
         }
         for history in self.current_histories() {
             self.expect_service(history)?;
+            self.check_outvoted(history)?;
         }
         let mut serving = self.observe()?;
         let failed = self.select(|member| !member.is_retired && self.is_voter(member));
@@ -279,7 +287,21 @@ impl World {
         Ok(true)
     }
 
+    /// Whether the member reports that it does not vote, and has reason to: it has not served since it began with an
+    /// empty log, in a cluster that has had a write.
+    pub(super) fn abstains(&self, name: Name) -> bool {
+        let member = &self.members[&name];
+        let (contents, running) = (&member.contents, member.running.as_ref());
+        (contents.harm.log || !contents.established)
+            && contents.last_read.is_none()
+            && !self.history(member.history()).is_unused()
+            && running.is_some_and(|running| running.process.output().contains(ABSTENTION))
+    }
+
     fn voter_log(&self, name: Name) -> VoterLog {
+        if self.abstains(name) {
+            return VoterLog::Abstaining;
+        }
         let Member { contents, disk, .. } = &self.members[&name];
         let message = self.message(name).unwrap_or_default();
         // A member that has served since the loss has caught up.
@@ -414,7 +436,7 @@ impl World {
 
 #[cfg(test)]
 mod tests {
-    use super::VoterLog::{Complete, Missing, Other, Shortened};
+    use super::VoterLog::{Abstaining, Complete, Missing, Other, Shortened};
     use super::*;
 
     #[test]
@@ -432,6 +454,11 @@ mod tests {
             (&[Shortened, Shortened, Shortened], false),
             (&[Complete, Missing], false),
             (&[Missing], false),
+            (&[Complete, Abstaining, Abstaining], true),
+            (&[Complete, Abstaining, Missing], true),
+            (&[Complete, Abstaining, Other], false),
+            (&[Complete, Complete, Abstaining, Abstaining], false),
+            (&[Complete, Abstaining], false),
         ] {
             assert_eq!(is_quorum_lost(logs), is_lost, "{logs:?}");
         }

@@ -102,12 +102,13 @@ impl World {
         Ok(())
     }
 
-    /// Whether the member has started, but too few voters have. The advice of the others applies then.
+    /// Whether the member has started, but too few voters have and can vote. The advice of the others applies then.
     fn lacks_quorum(&self, name: Name) -> bool {
         let id = self.members[&name].history();
         let mut started = self.voters_of(id);
         started.retain(|voter| self.members[voter].is_awake() && self.message(*voter).is_none());
-        started.contains(&name) && started.len() < self.history(id).quorum()
+        let voting = started.iter().filter(|it| !self.abstains(**it)).count();
+        started.contains(&name) && voting < self.history(id).quorum()
     }
 
     fn report_no_remedy(&mut self, name: Name) -> Result<()> {
