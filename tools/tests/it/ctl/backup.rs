@@ -9,18 +9,22 @@ use super::Ctl;
 use crate::against_etcd::Etcd;
 
 fn back_up(ctl: &Ctl, dir: &Path, timeout: &str) -> Output {
+    script(ctl, dir, timeout).output().unwrap()
+}
+
+fn script(ctl: &Ctl, dir: &Path, timeout: &str) -> Command {
     let programs = Path::new(env!("CARGO_BIN_EXE_varvectl")).parent().unwrap();
-    Command::new(concat!(
+    let mut command = Command::new(concat!(
         env!("CARGO_MANIFEST_DIR"),
         "/../packaging/varve-backup"
-    ))
-    .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
-    .env("VARVE_BACKUP_DIR", dir)
-    .env("ETCDCTL_ENDPOINTS", &ctl.endpoint)
-    .env("ETCDCTL_DIAL_TIMEOUT", "2m")
-    .env("ETCDCTL_COMMAND_TIMEOUT", timeout)
-    .output()
-    .unwrap()
+    ));
+    command
+        .env("PATH", format!("{}:/usr/bin:/bin", programs.display()))
+        .env("VARVE_BACKUP_DIR", dir)
+        .env("ETCDCTL_ENDPOINTS", &ctl.endpoint)
+        .env("ETCDCTL_DIAL_TIMEOUT", "2m")
+        .env("ETCDCTL_COMMAND_TIMEOUT", timeout);
+    command
 }
 
 /// After `fault`, the script must fail, but `snapshot save` must still work. Returns the script's errors.
@@ -85,4 +89,33 @@ fn a_member_with_a_corrupt_alarm_is_not_backed_up() {
     };
     let errors = errors_after(raise_alarm, "2m");
     assert!(errors.contains("CORRUPT"), "{errors}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_backup_from_before_a_loss_stays_when_the_revision_catches_up() {
+    let (dir, servers) = (
+        tempfile::tempdir().unwrap(),
+        [(); 2].map(|()| Etcd::varve()),
+    );
+    let [lost, emptied] = servers.each_ref().map(|server| Ctl {
+        endpoint: server.endpoint(),
+    });
+    let run = |ctl: &Ctl| {
+        let mut command = script(ctl, dir.path(), "2m");
+        command.env("VARVE_BACKUP_KEEP", "2").output().unwrap()
+    };
+    lost.good(&["put", "key", "precious"]);
+    let saved = String::from_utf8(run(&lost).stdout).unwrap();
+    let good = saved
+        .trim_end()
+        .strip_prefix("saved and verified ")
+        .unwrap();
+    assert!(run(&emptied).status.success());
+    emptied.good(&["put", "key", "new"]);
+    for _ in 0..2 {
+        let errors = String::from_utf8(run(&emptied).stderr).unwrap();
+        assert!(errors.contains(&format!("kept {good}:")), "{errors}");
+    }
+    assert!(Path::new(good).exists());
 }
