@@ -240,6 +240,7 @@ class Packages(unittest.TestCase):
         self.assertIn("etcd Version", run(host / find(r"^ExecStart=/(\S+)", unit), "--version"))
         users = (host / "usr/local/lib/sysusers.d/varve.conf").read_text()
         self.assertEqual(find(r"^u (\w+)", users), find(r"^User=(\w+)", unit))
+        self.assertEqual(find(r"^RequiresMountsFor=(.*)", unit), find(r"^Environment=ETCD_DATA_DIR=(.*)", unit))
 
     def backup_host(self) -> BackupHost:
         [tarball] = self.work.glob("packages/*.tar.gz")
