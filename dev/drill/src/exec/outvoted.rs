@@ -67,7 +67,8 @@ impl World {
 
     /// The voter with a forged value and the other voters, if nothing else keeps those from outvoting it.
     fn forged_minority(&self, id: HistoryId) -> Option<(Name, Vec<Name>)> {
-        let (history, voters) = (self.history(id).clone(), self.voters_of(id));
+        let history = self.history(id).clone();
+        let voters = self.voters_of(id);
         let (forged, peers): (Vec<Name>, Vec<Name>) = voters
             .iter()
             .partition(|name| self.members[*name].contents.harm.forged);
