@@ -6,6 +6,6 @@ mod method;
 mod status;
 
 pub use code::Code;
-pub use error::RpcError;
+pub use error::{OUTVOTED, RpcError};
 pub use method::{Kind, Method};
 pub use status::Status;

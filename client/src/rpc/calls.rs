@@ -19,7 +19,7 @@ use crate::rpc::endpoint::Endpoint;
 use crate::rpc::http2::{Connection, Incoming};
 use crate::rpc::link::Link;
 use crate::rpc::links::{self, Links};
-use crate::rpc::status::{Code, OUTVOTED, Status};
+use crate::rpc::status::{Code, Status};
 use crate::rpc::token::Tokens;
 use crate::rpc::wire::{self, Failure};
 
@@ -350,7 +350,7 @@ impl Calls {
     }
 
     fn may_repeat(&self, method: Method, failure: &Failure) -> bool {
-        if failure.status.message == OUTVOTED {
+        if failure.status.message == varve_proto::rpc::OUTVOTED {
             return self.links.all().len() > 1;
         }
         let is_harmless = method.repeatable && failure.status.code == Code::Unavailable;

@@ -3,12 +3,8 @@ use std::borrow::Cow;
 use std::fmt;
 
 use percent_encoding::percent_decode;
-use varve_proto::rpc::RpcError;
+use varve_proto::rpc::{OUTVOTED, RpcError};
 use varve_wire::Head;
-
-/// A Varve member whose data may be wrong executes no request.
-pub(crate) const OUTVOTED: &str =
-    "etcdserver: this member's data differs from a quorum's, so it serves no clients";
 
 macro_rules! define_code {
     ($($variant:ident = $number:literal,)*) => {

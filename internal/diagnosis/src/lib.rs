@@ -22,7 +22,7 @@ pub mod units;
 
 pub use metrics::{Bucket, Metrics};
 pub use rules::{
-    Examined, Finding, NO_LEADER_SEEN, OUTVOTED, PROMOTE_STANDBY, Program, Weight, check_expiry,
-    checklist, diagnose, is_nearly_full, is_quorum_loss_unproven, lacks_quorum, name_of,
-    replication, unassessed_disks,
+    Examined, Finding, NO_LEADER_SEEN, PROMOTE_STANDBY, Program, Weight, check_expiry, checklist,
+    diagnose, is_nearly_full, is_quorum_loss_unproven, lacks_quorum, name_of, replication,
+    unassessed_disks,
 };

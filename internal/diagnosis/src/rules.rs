@@ -24,7 +24,6 @@ pub use certificates::check_expiry;
 pub use checklist::checklist;
 pub use identity::Program;
 pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY, is_quorum_loss_unproven, lacks_quorum};
-pub use outvoted::OUTVOTED;
 pub use storage::is_nearly_full;
 
 /// A member, and what it says of itself.

@@ -4,6 +4,10 @@
 
 use super::{Code, Status};
 
+/// The error of a Varve member whose data differs from a quorum's. Its status lists it too.
+pub const OUTVOTED: &str =
+    "etcdserver: this member's data differs from a quorum's, so it serves no clients";
+
 /// Everything etcd's API refuses a request with.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum RpcError {

@@ -58,7 +58,7 @@ pub(super) async fn status(core: &Core) -> Result<EncodedMessage, Status> {
         errors.push(RpcError::Stopped.text().to_owned());
     }
     if core.fence().is_set() {
-        errors.push(varve_diagnosis::OUTVOTED.to_owned());
+        errors.push(varve_proto::rpc::OUTVOTED.to_owned());
     }
     errors.extend(core.alarms().iter().map(describe));
     let mut response = StatusResponse {

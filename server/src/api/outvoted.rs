@@ -1,5 +1,5 @@
 //! The calls that a [fenced](crate::member::fence) member refuses.
-use varve_diagnosis::OUTVOTED;
+use varve_proto::rpc::OUTVOTED;
 use varve_rpc::{Code, Kind, Method, RequestCtx, Status};
 
 use crate::member::core::Core;

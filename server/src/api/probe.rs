@@ -110,7 +110,7 @@ impl Probe for CoreProbe {
         if linearizable {
             // A serializable read is the liveness probe, and a restart would only take away this member's vote.
             if self.is_outvoted() {
-                return Err(varve_diagnosis::OUTVOTED.to_owned());
+                return Err(varve_proto::rpc::OUTVOTED.to_owned());
             }
             if *self.core.shedding().borrow() {
                 return Err("the disk cannot keep up with the cluster".to_owned());

@@ -107,7 +107,7 @@ impl Source for MemberSource {
 
     fn begin_database(&self) -> io::Result<PendingDatabase> {
         if self.fence.is_set() {
-            return Err(io::Error::other(varve_diagnosis::OUTVOTED));
+            return Err(io::Error::other(varve_proto::rpc::OUTVOTED));
         }
         let image = self.tap.store.export().map_err(io::Error::other)?.image;
         let held = self.readers.hold("archive", Mutex::new(Image(image)));

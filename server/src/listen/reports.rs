@@ -82,7 +82,7 @@ impl Reports {
             "/varve/space" | "/varve/changes" | "/varve/revision" if core.fence().is_set() => {
                 Err((
                     StatusCode::SERVICE_UNAVAILABLE,
-                    varve_diagnosis::OUTVOTED.to_owned(),
+                    varve_proto::rpc::OUTVOTED.to_owned(),
                 ))
             }
             "/varve/metrics" => json(&String::from_utf8_lossy(

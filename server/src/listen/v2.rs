@@ -111,7 +111,7 @@ impl V2Api {
 
     async fn route(&self, asked: &Asked) -> Result<Answer, Answer> {
         if self.core.fence().is_set() {
-            let text = format!("{}\n", varve_diagnosis::OUTVOTED);
+            let text = format!("{}\n", varve_proto::rpc::OUTVOTED);
             return Err(Answer::text(StatusCode::SERVICE_UNAVAILABLE, &text));
         }
         // The paths of etcd's router: with a slash at the end, what is below it belongs to it, too.

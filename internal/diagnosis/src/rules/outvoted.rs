@@ -1,9 +1,7 @@
 //! Members that have stopped serving because a quorum has other data.
-use super::{Examined, Finding};
+use varve_proto::rpc::OUTVOTED;
 
-/// The error of such a member's refusals, which its status also lists.
-pub const OUTVOTED: &str =
-    "etcdserver: this member's data differs from a quorum's, so it serves no clients";
+use super::{Examined, Finding};
 
 pub(super) fn diagnose(member: &Examined<'_>) -> Option<Finding> {
     member

@@ -124,7 +124,7 @@ async fn verdict(probe: &impl Probe, check: Check) -> Result<(), String> {
         Check::DataCorruption if probe.alarms().contains(&"CORRUPT") => {
             Err("alarm activated: CORRUPT".to_owned())
         }
-        Check::DataCorruption if probe.is_outvoted() => Err(varve_diagnosis::OUTVOTED.to_owned()),
+        Check::DataCorruption if probe.is_outvoted() => Err(varve_proto::rpc::OUTVOTED.to_owned()),
         Check::NonLearner if probe.is_learner() => Err("not supported for learner".to_owned()),
         Check::DataCorruption | Check::NonLearner => Ok(()),
         Check::SerializableRead => probe.read(false).await,
