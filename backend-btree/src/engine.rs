@@ -24,10 +24,10 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use varve_backend::bbolt::{ELEMENT_LEN, META_LEN, Meta};
 use varve_backend::{
-    Batch, Checkpoint, Engine, Erasure, Error, ErrorKind, Export, Hint, IndexAccess, IndexFile,
-    Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
+    Batch, Checkpoint, Engine, Erasure, Error, ErrorKind, Export, FileNames, IndexAccess,
+    IndexFile, Reclaimed, Result, ScrubPosition, Sizes, Snapshot, SpaceEstimates,
 };
-use varve_vfs::{DynFs, File, FileMaps, HintFile, Map, RealFs, open_hint, replace_hint};
+use varve_vfs::{DynFs, File, FileMaps, HintFile, Map, RealFs};
 
 use crate::check::{CheckReport, check};
 use crate::checksums::file::ChecksumFile;
@@ -39,7 +39,6 @@ use crate::generations::Generations;
 use crate::live::LivePages;
 use crate::open::open;
 use crate::options::{BtreeOptions, Checksums};
-use crate::out::grown_len;
 use crate::page::Pages;
 use crate::read_ahead::ReadAhead;
 use crate::readers::{Registry, State};
@@ -48,13 +47,15 @@ use crate::source::{MappedSource, PageSource, PreadSource};
 use crate::view::BtreeSnapshot;
 pub use builder::BtreeBuilder;
 use density::Density;
+use estimates::Estimates;
 use space::Space;
 
 mod builder;
 mod checkpoint;
 mod density;
-mod embedded_log;
 mod erase;
+mod estimates;
+mod file_names;
 mod index_file;
 mod integrity;
 mod reclaim;
@@ -85,8 +86,7 @@ pub struct BtreeEngine {
     checksum_file_error: Option<Error>,
     /// A copy of [`ChecksumFile::write_error`], which can be read during a commit.
     checksum_write_error: Mutex<Option<Error>>,
-    /// See [`Engine::pinned_bytes`].
-    pinned_bytes: AtomicU64,
+    estimates: Estimates,
     index_maps: FileMaps,
 }
 
@@ -205,10 +205,10 @@ impl BtreeEngine {
         let state = State::new(meta, pages, free_pages, checksums.stamp());
         let registry = Registry::new(state, opened.honors_pins.then(|| Arc::clone(&file)));
         space::keep_for_earlier_readers(&mut space.free, &registry);
-        Ok(Self {
+        let engine = Self {
             checksum_file_error,
             checksum_write_error: Mutex::default(),
-            pinned_bytes: AtomicU64::new(0),
+            estimates: Estimates::default(),
             index_maps: FileMaps::default(),
             file,
             fs,
@@ -235,7 +235,9 @@ impl BtreeEngine {
                 needs_meta,
                 needs_sync: !opened.is_new,
             }),
-        })
+        };
+        engine.estimates.update(&engine.writer.lock());
+        Ok(engine)
     }
 
     /// Like [`open`](Self::open), with the real file system and the default options.
@@ -432,36 +434,12 @@ impl Engine for BtreeEngine {
         self.erase_deleted(max_wait, refresh)
     }
 
-    fn erase_with(
-        &self,
-        max_wait: Duration,
-        refresh: &mut dyn FnMut() -> Result<()>,
-    ) -> Result<()> {
-        self.erase(max_wait, refresh).map(drop)
-    }
-
-    fn reclaimable_bytes(&self) -> u64 {
-        let writer = self.writer.lock();
-        let total = self.registry.newest().meta.high_water * self.page_size;
-        // The next commit would restore the room to grow.
-        let room = grown_len(total, self.options.grow_bytes) - total;
-        let len = self.file_len.load(Ordering::Relaxed);
-        let live_pages = writer.live_pages();
-        let unused = total.max(len.saturating_sub(room)) - (2 + live_pages) * self.page_size;
-        unused.saturating_add(writer.density.slack.removable(live_pages))
-    }
-
-    fn pinned_bytes(&self) -> u64 {
-        self.pinned_bytes.load(Ordering::Relaxed)
+    fn space_estimates(&self) -> SpaceEstimates {
+        estimates::of(self)
     }
 
     fn checksum_write_error(&self) -> Option<Error> {
         self.checksum_write_error.lock().clone()
-    }
-
-    /// It moves nodes into free pages of the same file.
-    fn relocation_bytes(&self) -> u64 {
-        0
     }
 
     fn bytes_copied_by_delete(&self, row_bytes: usize) -> usize {
@@ -486,29 +464,12 @@ impl Engine for BtreeEngine {
         self.copy_to(to)
     }
 
-    fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
-        self.options.sidecars
-            && !self.options.read_only
-            && sidecar::has_its_name(self).unwrap_or(false)
-            && replace_hint(&*self.fs, &Sidecar::Hint.of(&self.path), blocks).is_ok()
-    }
-
-    fn hint(&self) -> Option<Hint> {
-        let path = Sidecar::Hint.of(&self.path);
-        let hint = self.options.sidecars.then(|| open_hint(&*self.fs, &path));
-        Some(Box::new(hint??))
-    }
-
     fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
         index_file::open(self, access)
     }
 
-    fn leftover_log(&self) -> Result<Option<PathBuf>> {
-        embedded_log::find(self)
-    }
-
-    fn separated_name(&self) -> Result<Option<PathBuf>> {
-        embedded_log::separated_name(self)
+    fn file_names(&self) -> Option<&dyn FileNames> {
+        Some(self)
     }
 
     fn sync_names(&self) -> Result<()> {

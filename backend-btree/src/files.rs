@@ -13,7 +13,7 @@ pub enum Sidecar {
     Freelist,
     /// The caller's key index.
     Index,
-    /// The caller's hint.
+    /// The saved key index of Varve 0.2. It is never read, but can hold deleted keys.
     Hint,
     /// An unfinished replacement of the hint.
     NewHint,

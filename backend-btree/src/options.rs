@@ -96,8 +96,7 @@ pub struct BtreeOptions {
     /// [`reclaim`](varve_backend::Engine::reclaim) does either.
     pub move_pages_per_commit: usize,
     /// Write sidecar files that speed up the next open. `<name>.freelist` is saved on a clean
-    /// shutdown, and avoids a tree traversal if the database has not changed since. `<name>.hint`
-    /// stores the data from [`keep_hint`](varve_backend::Engine::keep_hint).
+    /// shutdown, and avoids a tree traversal if the database has not changed since.
     pub sidecars: bool,
 }
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
 use varve_backend::{
-    Batch, Checkpoint, Engine, Erasure, ErrorKind, Export, Hint, ImageExport, IndexAccess,
-    IndexFile, Reclaimed, Result, ScrubPosition, Sizes, Snapshot,
+    Batch, Checkpoint, Engine, Erasure, ErrorKind, Export, ImageExport, IndexAccess, IndexFile,
+    Reclaimed, Result, ScrubPosition, Sizes, Snapshot, SpaceEstimates,
 };
-use varve_vfs::{DynFs, FileMaps, RealFs, open_hint, remove_hint, replace_hint};
+use varve_vfs::{DynFs, FileMaps, RealFs, remove_hint};
 
 use crate::keeper::{Background, Keeper, Schedule};
 use crate::options::LsmOptions;
@@ -444,10 +444,6 @@ impl Engine for LsmEngine {
         }
     }
 
-    fn erase_with(&self, max_wait: Duration, refresh: Refresh<'_>) -> Result<()> {
-        self.erase(max_wait, refresh).map(drop)
-    }
-
     fn compress(&self) -> Result<u64> {
         let store = &*self.store;
         let (mut bytes, end) = self.with_keeper(|keeper| keeper.begin_compression(store))?;
@@ -465,30 +461,17 @@ impl Engine for LsmEngine {
         recorded.copy_to(&self.store, to)
     }
 
-    fn pinned_bytes(&self) -> u64 {
-        self.store.pinned_bytes()
-    }
-
-    fn relocation_bytes(&self) -> u64 {
-        self.store.newest().largest_file_bytes()
-    }
-
-    fn reserve_percent(&self) -> u64 {
-        crate::reserve::REWRITE_PERCENT
+    fn space_estimates(&self) -> SpaceEstimates {
+        SpaceEstimates {
+            pinned_bytes: self.store.pinned_bytes(),
+            relocation_bytes: self.store.newest().largest_file_bytes(),
+            reserve_percent: crate::reserve::REWRITE_PERCENT,
+            ..SpaceEstimates::of(self.sizes())
+        }
     }
 
     fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
         index_file::open(self, access)
-    }
-
-    fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
-        let path = self.store.dir.join(HINT);
-        self.keeper.is_some() && replace_hint(&*self.store.fs, &path, blocks).is_ok()
-    }
-
-    fn hint(&self) -> Option<Hint> {
-        let hint = open_hint(&*self.store.fs, &self.store.dir.join(HINT))?;
-        Some(Box::new(hint))
     }
 
     fn sync_names(&self) -> Result<()> {

@@ -28,6 +28,32 @@ pub struct Sizes {
     pub open_readers: u64,
 }
 
+/// The result of [`Engine::space_estimates`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Default)]
+pub struct SpaceEstimates {
+    /// The bytes that [`Engine::reclaim`] can return once no snapshot reads them. This can exceed the free space in
+    /// [`Sizes`], because `reclaim` may also pack the data more densely.
+    pub reclaimable_bytes: u64,
+    /// The bytes that the last `reclaim` could not return because of open snapshots.
+    pub pinned_bytes: u64,
+    /// The free disk space that `reclaim` may need for copies before it frees any.
+    pub relocation_bytes: u64,
+    /// The space that the engine sets aside for those copies, as a percentage of its live data.
+    pub reserve_percent: u64,
+}
+
+impl SpaceEstimates {
+    /// For an engine that returns all of its free space by copying all live data, and sets nothing aside.
+    pub const fn of(sizes: Sizes) -> Self {
+        Self {
+            reclaimable_bytes: sizes.total_bytes.saturating_sub(sizes.in_use_bytes),
+            pinned_bytes: 0,
+            relocation_bytes: sizes.in_use_bytes,
+            reserve_percent: 0,
+        }
+    }
+}
+
 /// Upper bounds on a bucket's contents; see [`Snapshot::bucket_size`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct BucketSize {
@@ -73,9 +99,6 @@ pub enum Erasure {
     /// The engine can only reclaim space, so deleted values may remain.
     Unsupported,
 }
-
-/// An iterator over the blocks of a hint; see [`Engine::hint`]. It ends after an error.
-pub type Hint = Box<dyn Iterator<Item = std::io::Result<Vec<u8>>> + Send>;
 
 /// A storage engine: named buckets of ordered byte keys, with atomic, durable commits.
 ///
@@ -158,8 +181,8 @@ pub trait Engine: Send + Sync + Debug + 'static {
         Ok(done)
     }
 
-    /// Like [`reclaim_with`](Self::reclaim_with), and durably removes the hint and every deleted or replaced value from the
-    /// files. The default only reclaims, and returns [`Erasure::Unsupported`].
+    /// Like [`reclaim_with`](Self::reclaim_with), and durably removes every deleted or replaced value from the files. The
+    /// default only reclaims, and returns [`Erasure::Unsupported`].
     fn erase(
         &self,
         max_wait: Duration,
@@ -168,53 +191,23 @@ pub trait Engine: Send + Sync + Debug + 'static {
         match self.inner() {
             Some(inner) => inner.erase(max_wait, refresh),
             None => self
-                .erase_with(max_wait, refresh)
-                .map(|()| Erasure::Unsupported),
+                .reclaim_with(max_wait, refresh)
+                .map(|_| Erasure::Unsupported),
         }
     }
 
-    /// An earlier form of [`erase`](Self::erase), which cannot report its result. Implement that instead.
-    fn erase_with(
-        &self,
-        max_wait: Duration,
-        refresh: &mut dyn FnMut() -> Result<()>,
-    ) -> Result<()> {
-        match self.inner() {
-            Some(inner) => inner.erase(max_wait, refresh).map(drop),
-            None => self.reclaim_with(max_wait, refresh).map(drop),
-        }
-    }
-
-    /// An estimate of the bytes that [`reclaim`](Self::reclaim) can return once no snapshot reads them. It can exceed the
-    /// free space in [`sizes`](Self::sizes), because `reclaim` may also pack the data more densely.
-    fn reclaimable_bytes(&self) -> u64 {
-        let free = || {
-            let sizes = self.sizes();
-            sizes.total_bytes.saturating_sub(sizes.in_use_bytes)
-        };
-        self.inner().map_or_else(free, Engine::reclaimable_bytes)
-    }
-
-    /// An estimate of the bytes that the last [`reclaim`](Self::reclaim) could not return because of open snapshots.
-    fn pinned_bytes(&self) -> u64 {
-        self.inner().map_or(0, Engine::pinned_bytes)
+    /// What [`reclaim`](Self::reclaim) can return and what it needs, as of the newest commit. The default is
+    /// [`SpaceEstimates::of`] the engine's sizes.
+    ///
+    /// `Db` calls this after each commit, so it must do no I/O, and must not wait for a commit in progress.
+    fn space_estimates(&self) -> SpaceEstimates {
+        self.inner()
+            .map_or_else(|| SpaceEstimates::of(self.sizes()), Engine::space_estimates)
     }
 
     /// Why the newest commit was made without storing its checksums, if it was.
     fn checksum_write_error(&self) -> Option<crate::Error> {
         self.inner()?.checksum_write_error()
-    }
-
-    /// The free disk space that [`reclaim`](Self::reclaim) may need for copies before it frees any. The default is the size
-    /// of all live data.
-    fn relocation_bytes(&self) -> u64 {
-        self.inner()
-            .map_or_else(|| self.sizes().in_use_bytes, Engine::relocation_bytes)
-    }
-
-    /// The space that the engine sets aside for those copies, as a percentage of its live data.
-    fn reserve_percent(&self) -> u64 {
-        self.inner().map_or(0, Engine::reserve_percent)
     }
 
     /// An estimate of the bytes that a commit copies to delete one row among others that have `row_bytes` of key and
@@ -254,23 +247,6 @@ pub trait Engine: Send + Sync + Debug + 'static {
             .checkpoint(to)
     }
 
-    /// Saves a hint for the next open, replacing the previous one, and returns whether it was
-    /// saved. Varve itself does not use hints.
-    ///
-    /// A hint is a sequence of non-empty blocks that the caller can rebuild from the store, such as
-    /// an index, so a failure is harmless. If `blocks` yields an error, the previous hint is kept.
-    /// Commits continue meanwhile. An engine may ignore the blocks, as the default does.
-    fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
-        self.inner().is_some_and(|inner| inner.keep_hint(blocks))
-    }
-
-    /// Returns the most recently saved hint. It is valid only if all of its blocks are read without
-    /// error. The caller must check whether it is stale, because this or another program may have
-    /// changed the store since.
-    fn hint(&self) -> Option<Hint> {
-        self.inner()?.hint()
-    }
-
     /// Opens the file in which `varve-mvcc` keeps its key index. The default has none, so the index stays in memory and each
     /// open reads all rows. A read-only engine must not create or change a file.
     fn open_index(&self, access: IndexAccess) -> std::io::Result<Box<dyn IndexFile>> {
@@ -279,15 +255,10 @@ pub trait Engine: Send + Sync + Debug + 'static {
             .open_index(access)
     }
 
-    /// The write-ahead log that `varve-mvcc`'s `Db` has left beside this engine's files, if there is one. It may have
-    /// commits that the engine lacks.
-    fn leftover_log(&self) -> Result<Option<PathBuf>> {
-        self.inner().map_or(Ok(None), Engine::leftover_log)
-    }
-
-    /// The name by which the engine was opened, if its sidecar files may be beside another hard link.
-    fn separated_name(&self) -> Result<Option<PathBuf>> {
-        self.inner().map_or(Ok(None), Engine::separated_name)
+    /// The names of the engine's file. `varve-mvcc` looks beside them for files of its own. The default, for an engine that
+    /// `Db::open` never chooses, is `None`.
+    fn file_names(&self) -> Option<&dyn FileNames> {
+        self.inner()?.file_names()
     }
 
     /// Makes the names of a writable engine's files and of their directory durable. A backup, or the removal of a log, may
@@ -321,6 +292,19 @@ pub trait Engine: Send + Sync + Debug + 'static {
         self.inner()
             .map_or(Ok(None), |inner| inner.scrub(from, max_bytes))
     }
+}
+
+/// The names of an engine's file; see [`Engine::file_names`].
+pub trait FileNames {
+    /// The path by which the file was opened, followed by the target of each symbolic link from there.
+    fn paths(&self) -> Vec<PathBuf>;
+
+    /// Whether `path` is a directory on the engine's file system. A missing one is not an error.
+    fn is_dir(&self, path: &Path) -> Result<bool>;
+
+    /// Whether the file may have been written through a hard link that is not among the [`paths`](Self::paths). The files
+    /// beside that name cannot be found.
+    fn has_unknown_name(&self) -> Result<bool>;
 }
 
 /// An immutable view of one commit.
@@ -380,8 +364,11 @@ pub trait Snapshot: Send + Sync + Debug {
         Ok(())
     }
 
-    /// Whether its lookups never wait for the disk within `cached::attempt`.
-    #[doc(hidden)]
+    /// Whether its lookups never wait for the disk within [`cached::attempt`](crate::cached::attempt).
+    ///
+    /// Return `true` if the data is in memory, or if each lookup calls [`cached::check`](crate::cached::check) before it
+    /// reads. The server then serves cached reads on its event loop. With the default, it moves every read of the engine
+    /// to another thread. A snapshot that wraps another one should forward this.
     fn checks_cache(&self) -> bool {
         false
     }
@@ -450,7 +437,9 @@ pub trait Scan: Send {
     fn next(&mut self) -> Result<Option<(Bytes, Bytes)>>;
 
     /// The name of a nested bucket that the scan has skipped. Only another program's bbolt file has any.
-    #[doc(hidden)]
+    ///
+    /// A copy or an export checks this after the scan, and fails instead of omitting that bucket. A scan that wraps another
+    /// one must forward it.
     fn skipped_bucket(&self) -> Option<&[u8]> {
         None
     }

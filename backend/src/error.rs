@@ -84,7 +84,6 @@ pub enum ErrorKind {
     /// Writes cannot be committed, because they are above the [commit limit](crate::Backend::set_commit_limit).
     AboveCommitLimit,
     /// A read that must not wait for the disk has met data that is not cached.
-    #[doc(hidden)]
     WouldBlock,
     /// The engine is read-only.
     ReadOnly {

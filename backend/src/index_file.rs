@@ -36,7 +36,7 @@ pub trait IndexFile: Send + Sync + Debug {
     fn sync_data(&self) -> io::Result<()>;
 
     /// Like [`sync_data`](Self::sync_data) for one step of a long write. It then leaves the disk to requests for a while.
-    #[doc(hidden)]
+    /// The default only syncs.
     fn sync_step(&self) -> io::Result<()> {
         self.sync_data()
     }

@@ -21,11 +21,10 @@
 //! 12. **Export.** An image has exactly its reported length, and contains the state at one commit.
 //! 13. **Reclaim.** Reclaiming space never changes the contents or grows the store.
 //! 14. **Checkpoint.** A checkpoint contains the state at one commit, no older than the call. It is independent of the store.
-//! 15. **Hints.** `hint` returns the last saved hint, an earlier one or none, but never an altered one.
-//! 16. **Stamps.** A snapshot has the last [`Stamp`] that was committed up to its commit. An engine may store none instead.
-//! 17. **Erasure.** If `erase` returns [`Erasure::Complete`], no file has a value that was deleted or replaced before the
+//! 15. **Stamps.** A snapshot has the last [`Stamp`] that was committed up to its commit. An engine may store none instead.
+//! 16. **Erasure.** If `erase` returns [`Erasure::Complete`], no file has a value that was deleted or replaced before the
 //!     call, even after power loss.
-//! 18. **Durable opening.** After `sync_names` and `make_durable`, the commit that the engine was opened with survives power
+//! 17. **Durable opening.** After `sync_names` and `make_durable`, the commit that the engine was opened with survives power
 //!     loss, even if an earlier handle failed to sync it.
 #![forbid(unsafe_code)]
 #![warn(unnameable_types)]
@@ -33,7 +32,6 @@
 mod batch;
 pub mod bbolt;
 mod bucket;
-#[doc(hidden)]
 pub mod cached;
 #[cfg(feature = "conformance")]
 pub mod conformance;
@@ -59,8 +57,8 @@ pub use batch::Batch;
 pub use bucket::Bucket;
 pub use copy::copy;
 pub use engine::{
-    BucketSize, Checkpoint, Engine, Erasure, Export, Hint, Reclaimed, Scan, ScrubPosition, Sizes,
-    Snapshot,
+    BucketSize, Checkpoint, Engine, Erasure, Export, FileNames, Reclaimed, Scan, ScrubPosition,
+    Sizes, Snapshot, SpaceEstimates,
 };
 pub use error::{Error, ErrorKind, Result};
 pub use image::{ImageExport, estimated_image_bytes};

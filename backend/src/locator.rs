@@ -15,15 +15,13 @@ impl Locator {
     }
 
     /// A placeholder for a caller that keeps no locator. It stays empty.
-    #[doc(hidden)]
     #[inline]
     pub fn unused() -> &'static Self {
         static UNUSED: Locator = Locator::new();
         &UNUSED
     }
 
-    /// Whether it is worth filling.
-    #[doc(hidden)]
+    /// Whether it is worth filling. [`set`](Self::set) leaves the [placeholder](Self::unused) empty.
     #[inline]
     pub fn is_used(&self) -> bool {
         !std::ptr::eq(self, Self::unused())

@@ -13,7 +13,7 @@ use parking_lot::{Mutex, RwLock};
 use rpds::RedBlackTreeMapSync;
 
 use crate::{
-    Batch, Bucket, Direction, Engine, Erasure, Error, ErrorKind, Export, Hint, KeyRange, Reclaimed,
+    Batch, Bucket, Direction, Engine, Erasure, Error, ErrorKind, Export, KeyRange, Reclaimed,
     Result, Scan, Sizes, Snapshot, Stamp,
 };
 
@@ -77,7 +77,6 @@ pub struct MemoryEngine {
 struct Writer {
     failure: Option<Error>,
     fail_next: Option<Error>,
-    hint: Option<Vec<Vec<u8>>>,
 }
 
 impl MemoryEngine {
@@ -163,22 +162,7 @@ impl Engine for MemoryEngine {
 
     /// It has no files.
     fn erase(&self, _: Duration, _: &mut dyn FnMut() -> Result<()>) -> Result<Erasure> {
-        self.writer.lock().hint = None;
         Ok(Erasure::Complete)
-    }
-
-    fn keep_hint(&self, blocks: &mut dyn Iterator<Item = std::io::Result<Vec<u8>>>) -> bool {
-        let blocks = blocks.collect::<std::io::Result<_>>().ok();
-        let is_kept = blocks.is_some();
-        if is_kept {
-            self.writer.lock().hint = blocks;
-        }
-        is_kept
-    }
-
-    fn hint(&self) -> Option<Hint> {
-        let blocks = self.writer.lock().hint.clone()?;
-        Some(Box::new(blocks.into_iter().map(Ok)))
     }
 }
 

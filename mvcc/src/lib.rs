@@ -17,6 +17,7 @@ mod hash;
 mod index;
 mod key_history;
 mod lease;
+mod leftover_log;
 mod measure;
 mod options;
 mod paging;

@@ -15,6 +15,7 @@ use crate::compact::dead::DeadRows;
 use crate::core::Writer;
 use crate::error::{Error, Result};
 use crate::lease::Lessor;
+use crate::leftover_log;
 use crate::options::StoreOptions;
 use crate::rebuild::rebuild;
 use crate::schema::{self, ALL_BUCKETS, LEASE};
@@ -44,54 +45,13 @@ pub(crate) struct Restored {
 impl Restored {
     /// Reads an engine that nobody uses yet, and creates in it what is missing.
     pub(crate) fn of_engine(engine: Arc<dyn Engine>, options: &StoreOptions) -> Result<Self> {
-        reject_leftover_log(&*engine)?;
+        leftover_log::reject(&*engine)?;
         let backend = Backend::open(engine, BackendOptions::manual())?;
         let restored = restore(&backend, Role::Store, false, options)?;
         // The backend it will serve behind knows nothing of what this one holds.
         backend.force_commit()?;
         Ok(restored)
     }
-}
-
-/// Like [`Engine::leftover_log`], but fails if a `Db`'s log may be beside another hard link, where it cannot be found.
-pub(crate) fn leftover_log(
-    engine: &dyn Engine,
-) -> varve_backend::Result<Option<std::path::PathBuf>> {
-    let log = engine.leftover_log()?;
-    let Some(path) = engine.separated_name()?.filter(|_| log.is_none()) else {
-        return Ok(log);
-    };
-    // A server writes sidecars too, but it stores a Raft index, and keeps a session ID only if it was restored from a
-    // `Db`. Older releases of `Db` store no session ID.
-    let rows = engine.snapshot()?;
-    let has = |key: &str| {
-        rows.get(schema::META, key.as_bytes())
-            .map(|value| value.is_some())
-    };
-    if path
-        .parent()
-        .is_some_and(|dir| dir.ends_with("member/snap"))
-        || (has(schema::META_CONSISTENT_INDEX)? && !has("varveSession")?)
-    {
-        return Ok(None);
-    }
-    let reason = format!(
-        "{} has other hard links, and its checksums and newest commits may be beside one of them; open that name, \
-         or copy the file to go without them",
-        path.display()
-    );
-    Err(varve_backend::Error::invalid(reason))
-}
-
-/// Only `Db::open` can apply the log that it keeps beside an engine.
-pub(crate) fn reject_leftover_log(engine: &dyn Engine) -> Result<()> {
-    let Some(path) = leftover_log(engine)? else {
-        return Ok(());
-    };
-    let reason = "this log may have commits that the engine lacks; to apply them, open the database with `Db::open` \
-                  and close it";
-    let reason = reason.to_owned();
-    Err(Error::Open { path, reason })
 }
 
 /// Creates the buckets that are missing and reads everything else. If `uses_checkpoint`, it tries to read only the rows

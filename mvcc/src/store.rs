@@ -25,7 +25,7 @@ use crate::compact;
 use crate::core::{Core, Counters};
 use crate::error::{Error, Result};
 use crate::hash;
-use crate::restore::{Restored, reject_leftover_log, restore};
+use crate::restore::{Restored, restore};
 use crate::schema;
 
 pub use varve_backend::Stamp;
@@ -145,7 +145,7 @@ impl Store {
     /// # Ok::<(), varve_mvcc::Error>(())
     /// ```
     pub fn open(backend: Backend, options: StoreOptions) -> Result<Self> {
-        reject_leftover_log(&*backend.engine())?;
+        crate::leftover_log::reject(&*backend.engine())?;
         Self::open_as(backend, options, Role::Store)
     }
 

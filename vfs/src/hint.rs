@@ -1,5 +1,4 @@
-//! Files that only save work: [`HintFile`] is believed as long as what it was derived from has not changed, [`replace_hint`] is
-//! for whoever finds out by himself what has.
+//! Files that only save work: [`HintFile`] is believed as long as what it was derived from has not changed.
 //!
 //! Storage engines keep in them what the next opening would otherwise find out by reading everything.
 //!
@@ -15,7 +14,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::fs::{File, Fs, OpenOptions, parent_dir};
-use crate::stat::available_bytes;
 
 const MAGIC: &[u8; 8] = b"VARVEHN1";
 const HEAD_LEN: usize = 8;
@@ -109,52 +107,7 @@ impl HintFile {
     }
 }
 
-/// What a hint is about whose user finds out by himself; an empty block would end the file.
-const ANYTHING: &[u8] = b"a store";
-/// Bytes that are written to a new hint before they are synced: a store beside it does not wait for more.
-const SYNC_BYTES: u64 = 4 << 20;
-/// Space that a hint leaves on the disk: the store beside it needs that more.
-const SPARE_BYTES: u64 = 256 << 20;
-
-/// Atomically replaces a hint that is not tied to one state of the store. The old hint remains until the new one is
-/// durable. Blocks must not be empty.
-///
-/// # Errors
-/// The first error among the blocks, an I/O error, or [`StorageFull`](io::ErrorKind::StorageFull) if less than 256
-/// MiB is free.
-pub fn replace_hint(
-    fs: &dyn Fs,
-    path: &Path,
-    blocks: &mut dyn Iterator<Item = io::Result<Vec<u8>>>,
-) -> io::Result<()> {
-    let mut name = path.as_os_str().to_os_string();
-    name.push(".new");
-    let new = PathBuf::from(name);
-    let write = || {
-        let mut output = Output::create(fs, &new, ANYTHING)?;
-        output.leave_space()?;
-        let mut synced = 0;
-        for block in blocks {
-            output.put(&block?)?;
-            if output.at - synced >= SYNC_BYTES {
-                output.file.sync_data()?;
-                output.leave_space()?;
-                synced = output.at;
-            }
-        }
-        output.put(&[])?;
-        output.file.sync_data()?;
-        fs.rename(&new, path)
-    };
-    let written = write();
-    if written.is_err() {
-        // The next one takes its place otherwise.
-        drop(fs.remove_file(&new));
-    }
-    written
-}
-
-/// Removes the hint that [`replace_hint`] wrote and an unfinished replacement, if they exist, and syncs the directory.
+/// Removes `path` and its unfinished replacement `path.new`, if they exist, and syncs the directory.
 #[doc(hidden)]
 pub fn remove_hint(fs: &dyn Fs, path: &Path) -> io::Result<()> {
     for path in [path, &path.with_added_extension("new")] {
@@ -163,12 +116,6 @@ pub fn remove_hint(fs: &dyn Fs, path: &Path) -> io::Result<()> {
         }
     }
     fs.sync_dir(&parent_dir(path))
-}
-
-/// Opens the hint that [`replace_hint`] wrote. It is valid only if iteration ends without an error.
-pub fn open_hint(fs: &dyn Fs, path: &Path) -> Option<Hint> {
-    let file = fs.open(path, OpenOptions::read_only()).ok()?;
-    Hint::open(file, path, ANYTHING).ok().flatten()
 }
 
 /// A hint that is being written.
@@ -189,14 +136,6 @@ impl Output {
         };
         output.put(about)?;
         Ok(output)
-    }
-
-    /// Fails if others may soon lack the space that this takes.
-    fn leave_space(&self) -> io::Result<()> {
-        if available_bytes(&*self.file)?.is_some_and(|bytes| bytes < SPARE_BYTES) {
-            return Err(io::ErrorKind::StorageFull.into());
-        }
-        Ok(())
     }
 
     fn put(&mut self, bytes: &[u8]) -> io::Result<()> {

@@ -41,7 +41,7 @@ pub use ahead::SyncAhead;
 pub use anchored::{anchor, pin_dir, resolve};
 pub use budget::{IoBudget, thread_read_bytes};
 pub use fs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions, RangeLock, parent_dir};
-pub use hint::{Hint, HintFile, open_hint, remove_hint, replace_hint};
+pub use hint::{Hint, HintFile, remove_hint};
 pub use hooked::{FileHooks, FsHooks, Hooked};
 pub use map::{Map, allow_mincore};
 pub use read_ahead::{ReadAhead, disable_read_ahead};

@@ -88,8 +88,12 @@ impl BtreeEngine {
         reclaim.repack()?;
         reclaim.merge_single_child_branches()?;
         reclaim.shrink()?;
-        let pinned_bytes = reclaim.long_reader.map_or(0, |_| self.reclaimable_bytes());
-        self.pinned_bytes.store(pinned_bytes, Ordering::Relaxed);
+        let pinned_bytes = reclaim
+            .long_reader
+            .map_or(0, |_| self.space_estimates().reclaimable_bytes);
+        self.estimates
+            .pinned_bytes
+            .store(pinned_bytes, Ordering::Relaxed);
         Ok(Reclaimed {
             bytes_before,
             bytes_after: self.file_len.load(Ordering::Relaxed),
@@ -163,6 +167,7 @@ impl<'a> Reclaim<'a> {
                     let mut writer = self.lock()?;
                     let live_pages = writer.live.count();
                     writer.density.finish_repacking(started_at, live_pages);
+                    self.engine.estimates.update(&writer);
                     break;
                 }
                 Pass::Partial => {}

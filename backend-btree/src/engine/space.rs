@@ -119,6 +119,7 @@ impl BtreeEngine {
         }
         keep_for_earlier_readers(&mut writer.free, &self.registry);
         writer.unread_space = None;
+        self.estimates.update(writer);
         Ok(())
     }
 

@@ -223,6 +223,7 @@ impl BtreeEngine {
             .and_then(ChecksumFile::write_error);
         writer.free.commit(meta.txid, written, freed);
         writer.live.commit(written, freed);
+        self.estimates.update(writer);
         let free_pages = writer.free.free_pages();
         assert_eq!(
             2 + writer.live.count() + free_pages + writer.free.pending_pages(),

@@ -133,7 +133,10 @@ fn defragment(db: &BtreeEngine, what: &str) -> u64 {
     let what = format!("{what}: {} to {after}, etcd {etcd}", before.total_bytes);
     println!("{what}");
     assert!(after * 10 <= etcd * 11, "{what}");
-    assert!(db.reclaimable_bytes() <= after / 20, "{what}");
+    assert!(
+        db.space_estimates().reclaimable_bytes <= after / 20,
+        "{what}"
+    );
     assert!(db.check().is_sound(), "{what}");
     assert!(content(&db.btree_snapshot()).unwrap() == rows, "{what}");
     after
@@ -230,7 +233,7 @@ fn puts_alone_repack_nothing() {
         let db = simulated(&fs, options);
         let mut rows = Rows::new(&db, KEY, 6097..6098, 0);
         (0..50).for_each(|_| rows.commit(&db, 5, 0));
-        assert!(db.reclaimable_bytes() > db.sizes().total_bytes / 5);
+        assert!(db.space_estimates().reclaimable_bytes > db.sizes().total_bytes / 5);
         fs.counts().written_bytes
     };
     let options = BtreeOptions::default();
@@ -248,9 +251,11 @@ fn reclaimable_bytes_predicts_the_gain_across_restarts() {
             sidecars,
             ..BtreeOptions::default()
         };
-        let estimate = thinned(&fs, options.clone()).reclaimable_bytes();
+        let estimate = thinned(&fs, options.clone())
+            .space_estimates()
+            .reclaimable_bytes;
         let db = simulated(&fs, options);
-        assert_eq!(db.reclaimable_bytes(), estimate);
+        assert_eq!(db.space_estimates().reclaimable_bytes, estimate);
         let sizes = db.sizes();
         assert!(sizes.total_bytes - sizes.in_use_bytes < estimate / 2);
         let gain = sizes.total_bytes - db.reclaim().unwrap().bytes_after;
@@ -272,7 +277,10 @@ fn slack_that_cannot_be_removed_is_not_reclaimable() {
         let len = db.reclaim().unwrap().bytes_after;
         drop(db);
         let db = simulated(&fs, half_full.clone());
-        assert!(db.reclaimable_bytes() <= 8 * 4096, "{bucket:?}");
+        assert!(
+            db.space_estimates().reclaimable_bytes <= 8 * 4096,
+            "{bucket:?}"
+        );
         let before = fs.counts().written_bytes;
         assert!(db.reclaim().unwrap().bytes_after <= len);
         assert!(fs.counts().written_bytes - before < len / 10, "{bucket:?}");
@@ -288,7 +296,7 @@ fn a_long_reader_stops_repacking_before_the_file_grows() {
         db.reclaim_with(Duration::ZERO, &mut || Ok(())).unwrap();
         assert!(db.sizes().total_bytes <= before);
     }
-    assert!(db.reclaimable_bytes() > before / 4);
+    assert!(db.space_estimates().reclaimable_bytes > before / 4);
     assert!(content(&reader).unwrap() == rows);
     drop(reader);
     defragment(&db, "after the reader");

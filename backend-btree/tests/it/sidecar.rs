@@ -145,29 +145,6 @@ fn a_backend_that_closes_leaves_one_while_others_hold_the_engine() {
 }
 
 #[test]
-fn a_hint_lies_beside_the_file_and_stays_until_the_next_one() {
-    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
-    let path = dir.path().join("db");
-    for fs in [real(), SimFs::new().shared()] {
-        fs.create_dir_all(dir.path(), 0o700).unwrap();
-        let read = |db: &BtreeEngine| db.hint().map(|blocks| blocks.flatten().collect::<Vec<_>>());
-        let db = open(&fs, &path, with_sidecar());
-        fill(&db);
-        assert!(db.keep_hint(&mut [Ok(b"what I know".to_vec())].into_iter()));
-        db.commit(&revisions(0, 1, 1)).unwrap();
-        drop(db);
-        assert!(fs.exists(&dir.path().join("db.hint")).unwrap());
-        let db = open(&fs, &path, with_sidecar());
-        assert_eq!(read(&db), Some(vec![b"what I know".to_vec()]));
-        drop(db);
-        // Whoever wants nothing beside the file leaves and reads nothing there.
-        let db = open(&fs, &path, without());
-        assert!(!db.keep_hint(&mut [Ok(b"more".to_vec())].into_iter()));
-        assert_eq!(read(&db), None);
-    }
-}
-
-#[test]
 fn a_sidecar_of_another_commit_is_ignored_and_removed() {
     let fs = SimFs::new().shared();
     closed(&fs);

@@ -9,7 +9,7 @@ use crate::file::file_name;
 use crate::log::Head;
 use crate::reserve::LOCK;
 
-/// The file of a hint.
+/// The saved key index of Varve 0.2. It is never read, but can hold deleted keys.
 pub(super) const HINT: &str = "hint";
 /// The file of the caller's key index.
 pub(super) const INDEX: &str = "index";

@@ -33,7 +33,6 @@ pub(super) fn erasure(bed: &mut dyn TestBed) {
         batch.put(BUCKET, key(n), part.repeat(repeats).into());
     }
     engine.commit(&batch).unwrap();
-    engine.keep_hint(&mut [Ok(MARK.to_vec())].into_iter());
     let (held, mut batch) = (engine.snapshot().unwrap(), Batch::new());
     for n in (0..ROWS).step_by(3) {
         batch.delete(BUCKET, key(n + 1));

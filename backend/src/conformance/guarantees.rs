@@ -24,10 +24,9 @@ pub(super) const ALL: &[Guarantee] = &[
     ("12, export", export),
     ("13, reclaim", reclaim),
     ("14, checkpoint", checkpoint),
-    ("15, hints", hints),
-    ("16, stamps", super::stamps::stamps),
-    ("17, erasure", super::files::erasure),
-    ("18, durable opening", super::files::durable_opening),
+    ("15, stamps", super::stamps::stamps),
+    ("16, erasure", super::files::erasure),
+    ("17, durable opening", super::files::durable_opening),
 ];
 
 fn key(n: u64) -> Bytes {
@@ -465,38 +464,5 @@ fn checkpoint(bed: &mut dyn TestBed) {
         agree_with_model_from(&copy, 9);
         copy.reclaim().unwrap();
         assert_eq!(listing(&*engine.snapshot().unwrap()), ours);
-    }
-}
-
-fn hints(bed: &mut dyn TestBed) {
-    let blocks = |round: u8| (1..4).map(move |n| vec![round; n * 1000]);
-    let read = |engine: &Arc<dyn Engine>| -> Option<Vec<Vec<u8>>> {
-        engine.hint()?.collect::<std::io::Result<_>>().ok()
-    };
-    let engine = bed.open();
-    assert_eq!(read(&engine), None);
-    drop(engine);
-    let mut kept = None;
-    for round in 0..5 {
-        let engine = bed.open();
-        put(&engine, A, u64::from(round), Bytes::from_static(b"v"));
-        if engine.keep_hint(&mut blocks(round).map(Ok)) {
-            kept = Some(blocks(round).collect::<Vec<_>>());
-        }
-        put(&engine, B, u64::from(round), Bytes::from_static(b"v"));
-        let broken = std::io::Error::other("the rest is missing");
-        assert!(!engine.keep_hint(&mut blocks(9).map(Ok).chain([Err(broken)])));
-        engine.prepare_reopening();
-        let engine = if bed.is_persistent() {
-            drop(engine);
-            bed.open()
-        } else {
-            engine
-        };
-        assert_eq!(read(&engine), kept);
-        drop(engine);
-        if bed.is_persistent() {
-            bed.lose_power();
-        }
     }
 }

@@ -25,12 +25,6 @@ impl Backend {
         self.reclaim_by(Engine::erase)
     }
 
-    /// The released name of [`erase_deleted`](Self::erase_deleted), without its result.
-    #[doc(hidden)]
-    pub fn erase(&self) -> Result<()> {
-        self.erase_deleted().map(drop)
-    }
-
     fn reclaim_by<T>(&self, method: Method<T>) -> Result<T> {
         let reclaimed = match self.reclaim_in_steps(method) {
             Err(error) if self.shared().relieve(&error, None) => self.reclaim_in_steps(method),

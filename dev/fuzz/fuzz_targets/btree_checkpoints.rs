@@ -69,7 +69,7 @@ fuzz_target!(|data: &[u8]| {
         let value = engine.snapshot()?.get(KEY, &[1])?;
         assert_eq!(value.as_deref(), Some(&[1; 700][..]));
         assert!(engine.sizes().in_use_bytes <= engine.sizes().total_bytes);
-        std::hint::black_box(engine.reclaimable_bytes());
+        std::hint::black_box(engine.space_estimates().reclaimable_bytes);
         engine.scrub(ScrubPosition::default(), 1 << 20)?;
         engine.commit(&rows(5..12))?;
         engine.reclaim()?;

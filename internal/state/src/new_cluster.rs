@@ -399,7 +399,7 @@ fn adopt(
     let engine = BtreeEngine::open_unverified(fs.clone(), path, options)?;
     replace_membership(&engine, initial, changes)?;
     // A snapshot has the free and thin pages of its source, which would count against the new cluster's quota.
-    if engine.reclaimable_bytes()
+    if engine.space_estimates().reclaimable_bytes
         > MIN_RECLAIM_BYTES.max(engine.sizes().total_bytes / RECLAIM_DIVISOR)
     {
         engine.reclaim()?;

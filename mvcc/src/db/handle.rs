@@ -164,7 +164,7 @@ impl DbOptions {
         };
         #[cfg(not(any(feature = "btree", feature = "lsm")))]
         let options = self;
-        crate::restore::reject_leftover_log(&*engine)?;
+        crate::leftover_log::reject(&*engine)?;
         options.start(engine, None, Reserve::default())
     }
 

@@ -215,7 +215,7 @@ fn opener(kind: EngineKind) -> Option<Opener> {
             let engine = Arc::new(builder.open(Arc::clone(fs), path)?);
             reject_unusable_checksums(&engine)?;
             // This fails if the log may be beside another hard link.
-            crate::restore::leftover_log(&*engine)?;
+            crate::leftover_log::find(&*engine)?;
             // The file stays complete by itself if it may be meant for etcd, or be opened by another name.
             let has_log = !access.is_file && !access.is_linked;
             let log = super::log::wal::WalLog::new(Arc::clone(fs), &engine, has_log);

@@ -18,8 +18,9 @@ use varve_vfs::{DynFs, File, Fs, LockKind, Metadata, OpenOptions};
 use varve_wal::SegmentName;
 
 use super::log::Log as _;
-use super::log::wal::{WalLog, dir_of};
+use super::log::wal::WalLog;
 use crate::index::SLOT_BYTES;
+use crate::leftover_log::dir_of;
 
 pub(super) mod lock;
 

@@ -99,9 +99,9 @@ struct State {
     is_lsm: bool,
     /// The live data in the engine.
     database_bytes: u64,
-    /// See [`Engine::relocation_bytes`].
+    /// See [`varve_backend::SpaceEstimates::relocation_bytes`].
     relocation_bytes: u64,
-    /// See [`Engine::reserve_percent`].
+    /// See [`varve_backend::SpaceEstimates::reserve_percent`].
     reserve_percent: u64,
     /// False for a database that was opened on a full disk without a margin.
     has_had_margin: bool,
@@ -197,14 +197,15 @@ impl Reserve {
     /// Drops the claims up to `in_engine`, and adjusts the file. On a full disk, it takes as much of the margin as it
     /// can, before another program does.
     pub(super) fn settle(&self, in_engine: u64, engine: &dyn Engine) {
-        let sizes = (engine.sizes().in_use_bytes, engine.relocation_bytes());
+        let (sizes, estimates) = (engine.sizes(), engine.space_estimates());
         let mut state = self.0.lock();
         let Some(state) = state.as_mut() else {
             return;
         };
         state.drop_claims_up_to(in_engine);
-        (state.database_bytes, state.relocation_bytes) = sizes;
-        state.reserve_percent = engine.reserve_percent();
+        state.database_bytes = sizes.in_use_bytes;
+        state.relocation_bytes = estimates.relocation_bytes;
+        state.reserve_percent = estimates.reserve_percent;
         let need = state.need(state.claimed);
         if state.len > 2 * need + MAX_SURPLUS_BYTES {
             state.trim();

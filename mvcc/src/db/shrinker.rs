@@ -55,7 +55,7 @@ impl<'scope> Shrinker<'scope> {
         let is_needed = self.ticks_to_skip == 0
             && store.compaction_done(compacted)
             && shared.shortages.needs_space.swap(false, Ordering::Relaxed)
-            && store.backend().engine().reclaimable_bytes() > MIN_FREE_BYTES / 4;
+            && store.backend().engine().space_estimates().reclaimable_bytes > MIN_FREE_BYTES / 4;
         if !is_stalled && !is_needed {
             if !is_idle || !self.is_pending(&store) || !store.compaction_done(compacted) {
                 return Ok(());
@@ -90,7 +90,7 @@ fn spawn_or_run<'scope, T: Send + 'scope>(
 
 fn is_wasteful(store: &Store) -> bool {
     let engine = store.backend().engine();
-    engine.reclaimable_bytes() > MIN_FREE_BYTES.max(engine.sizes().total_bytes / 4)
+    engine.space_estimates().reclaimable_bytes > MIN_FREE_BYTES.max(engine.sizes().total_bytes / 4)
 }
 
 /// Returns whether little enough space is free afterwards.

@@ -212,7 +212,7 @@ impl Task<'_> {
         let readers = Arc::clone(self.core.readers());
         let reclaimed = spawn_blocking(move || {
             let backend = store.backend();
-            let bytes = backend.engine().reclaimable_bytes();
+            let bytes = backend.engine().space_estimates().reclaimable_bytes;
             let _exclusion = (bytes > min_excluding_bytes).then(|| readers.exclude());
             let is_worthwhile = bytes > min_bytes;
             is_worthwhile.then(|| backend.reclaim()).transpose()

@@ -6,7 +6,7 @@ use varve_mvcc::store::Store;
 /// Gives back what the database does not use, if that is at least `threshold` bytes.
 pub(super) fn give_back_unused(store: &Store, threshold: u64) -> Result<()> {
     let backend = store.backend();
-    let unused_bytes = backend.engine().reclaimable_bytes();
+    let unused_bytes = backend.engine().space_estimates().reclaimable_bytes;
     if unused_bytes < threshold {
         tracing::info!(
             unused_bytes,

@@ -1,9 +1,5 @@
 //! Hints: given back as they were kept, or not at all.
-use std::process::Command;
-
-use varve_vfs::{
-    CrashRule, Fault, Fs, HintFile, OpenOptions, RealFs, SimFs, open_hint, replace_hint,
-};
+use varve_vfs::{CrashRule, Fault, Fs, HintFile, OpenOptions, SimFs};
 
 const PATH: &str = "/hint";
 
@@ -92,58 +88,4 @@ fn after_a_power_cut_no_hint_is_made_of_two() {
             assert!(two.is_none() || two == Some(long(2)), "{rule:?}, {seed}");
         }
     }
-}
-
-fn replace(fs: &SimFs, blocks: Vec<Vec<u8>>) -> std::io::Result<()> {
-    replace_hint(fs, PATH.as_ref(), &mut blocks.into_iter().map(Ok))
-}
-
-fn newest(fs: &SimFs) -> Option<Vec<Vec<u8>>> {
-    open_hint(fs, PATH.as_ref())?.collect::<Result<_, _>>().ok()
-}
-
-#[test]
-fn a_hint_stays_until_the_next_one_is_whole() {
-    let fs = SimFs::new();
-    assert_eq!(newest(&fs), None);
-    replace(&fs, blocks(1)).unwrap();
-    let broken = blocks(2).into_iter().map(Ok);
-    let broken = &mut broken.chain([Err(std::io::Error::other("no more"))]);
-    assert!(replace_hint(&fs, PATH.as_ref(), broken).is_err());
-    assert_eq!(newest(&fs), Some(blocks(1)));
-    assert_eq!(fs.read_dir("/".as_ref()).unwrap(), ["hint"]);
-    replace(&fs, blocks(2)).unwrap();
-    assert_eq!(newest(&fs), Some(blocks(2)));
-    fs.sync_dir("/".as_ref()).unwrap();
-    // The power goes at any moment: one of them is there, and whole.
-    for op in 0..40 {
-        let fs = fs.crash_image(CrashRule::KeepAll, 0);
-        fs.fail_at(op, Fault::Crash);
-        drop(replace(&fs, blocks(3)));
-        for rule in CrashRule::ALL {
-            let found = newest(&fs.crash_image(rule, op)).unwrap();
-            assert!(
-                [blocks(2), blocks(3)].contains(&found),
-                "operation {op}, {rule:?}"
-            );
-        }
-    }
-}
-
-#[test]
-#[ignore = "needs root, to mount a tmpfs"]
-fn a_hint_leaves_the_last_space_of_a_disk_to_others() {
-    let dir = tempfile::tempdir().unwrap();
-    let mount = Command::new("mount")
-        .args(["-t", "tmpfs", "-o", "size=32m", "tmpfs"])
-        .arg(dir.path())
-        .status();
-    assert!(mount.unwrap().success(), "failed to mount a tmpfs");
-    let path = dir.path().join("hint");
-    let kept = replace_hint(&RealFs, &path, &mut blocks(1).into_iter().map(Ok));
-    let left = std::fs::read_dir(dir.path()).unwrap().count();
-    let unmounted = Command::new("umount").arg(dir.path()).status();
-    assert!(unmounted.unwrap().success());
-    assert_eq!(kept.unwrap_err().kind(), std::io::ErrorKind::StorageFull);
-    assert_eq!(left, 0);
 }

@@ -18,6 +18,7 @@ use varve_wal::{Appender, RecordKind, SegmentName, SegmentSalvage, Wal, WalOptio
 
 use super::{Contents, EncodedWrites, Log, Operation, Record};
 use crate::db::lineage::{Lineage, random_id};
+use crate::leftover_log::dir_of;
 
 #[cfg(test)]
 mod tests;
@@ -100,11 +101,6 @@ struct Writer {
     synced: i64,
     /// The last revision and index of each closed segment.
     closed: VecDeque<(i64, u64)>,
-}
-
-/// The log of the database file `file`.
-pub(in crate::db) fn dir_of(file: &Path) -> PathBuf {
-    file.with_added_extension("wal")
 }
 
 impl WalLog {

@@ -54,8 +54,11 @@ impl Engine for FullEngine {
         self.inner.reclaim()
     }
 
-    fn reclaimable_bytes(&self) -> u64 {
-        u64::from(self.has_free_pages.load(Ordering::SeqCst)) << 30
+    fn space_estimates(&self) -> varve_backend::SpaceEstimates {
+        varve_backend::SpaceEstimates {
+            reclaimable_bytes: u64::from(self.has_free_pages.load(Ordering::SeqCst)) << 30,
+            ..varve_backend::SpaceEstimates::of(self.sizes())
+        }
     }
 }
 

@@ -90,7 +90,7 @@ fn reclaim(backend: &Backend, mut wait: impl FnMut() -> bool) -> Result<Reclaime
     };
     let mut reclaimed = attempt()?;
     loop {
-        let pinned = backend.engine().pinned_bytes();
+        let pinned = backend.engine().space_estimates().pinned_bytes;
         if pinned <= NEGLIGIBLE_BYTES.max(reclaimed.bytes_after / NEGLIGIBLE_SHARE) {
             return Ok(reclaimed);
         }

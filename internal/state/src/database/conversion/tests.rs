@@ -39,7 +39,12 @@ fn disk(kind: EngineKind) -> (SimFs, u32) {
     batch.set_stamp(Stamp::from_array(STAMP));
     engine.commit(&batch).unwrap();
     let hash = hash_snapshot(&*engine.snapshot().unwrap()).unwrap();
-    engine.keep_hint(&mut [Ok(vec![1])].into_iter());
+    let hint = Path::new(DIR).join(match kind {
+        EngineKind::Btree => "db.hint",
+        _ => "lsm/hint",
+    });
+    let create = varve_vfs::OpenOptions::create_new();
+    fs.shared().open(&hint, create).unwrap();
     drop(engine);
     fs.sync_everything();
     (fs, hash)
