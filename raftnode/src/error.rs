@@ -152,14 +152,8 @@ pub enum RequestError {
 /// Result of starting a member.
 pub type Result<T, E = Error> = std::result::Result<T, E>;
 
-/// Whether an error passed to [`Observer::failed`](crate::Observer::failed) means that this member has lost entries that
-/// it acknowledged. Such a member must not restart under the same ID.
-pub fn is_log_loss(error: &(dyn std::error::Error + 'static)) -> bool {
-    lost_index(error).is_some()
-}
-
-/// For an error that [`is_log_loss`], the commit index that the leader expected this member to have.
-#[doc(hidden)]
+/// If an error passed to [`Observer::failed`](crate::Observer::failed) means that this member has lost entries that it
+/// acknowledged, returns the commit index that the leader expected. Such a member must not restart under the same ID.
 pub fn lost_index(error: &(dyn std::error::Error + 'static)) -> Option<u64> {
     match error.downcast_ref() {
         Some(varve_raft::Error::CommitOutOfRange { commit, .. }) => Some(*commit),

@@ -16,7 +16,6 @@ mod apply_thread;
 mod bootstrap;
 mod clock;
 mod config;
-mod deprecated_tls;
 mod driver;
 mod durable;
 mod error;
@@ -44,9 +43,7 @@ mod wal_thread;
 pub use applied::AppliedIndex;
 pub use bootstrap::{Bootstrapped, create, has_wal, open, open_with_durable_state};
 pub use config::NodeConfig;
-#[expect(deprecated, reason = "re-exported for compatibility")]
-pub use deprecated_tls::{PeerTls, ServerTls, TlsError, TlsFiles};
-pub use error::{Error, RequestError, Result, is_log_loss, lost_index};
+pub use error::{Error, RequestError, Result, lost_index};
 pub use event::Done;
 pub use log_store::LogStore;
 pub use node::{Ender, Node};
@@ -62,8 +59,6 @@ pub use state_machine::{
 pub use status::{DEFAULT_LEADER_PRIORITY, Published, Status};
 pub use stepper::{Role, Stepper};
 pub use turns::work_before_sleep;
-#[expect(deprecated, reason = "re-exported for compatibility")]
-pub use turns::write_before_sleep;
 
 /// etcd's peer protocol: [`Peers`], which is a [`Transport`] for [`Node`], and its codecs and metrics.
 pub mod transport {

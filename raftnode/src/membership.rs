@@ -1,14 +1,11 @@
 //! Cluster membership: IDs, members, validation of changes, and their records in etcd's v2 store.
 mod cluster;
-mod deprecated_v2;
 mod id;
 mod member;
 mod quorum;
 mod records;
 
 pub use cluster::{Cluster, MembershipChange, MembershipError};
-#[expect(deprecated, reason = "re-exported for compatibility")]
-pub use deprecated_v2::V2Store;
 pub use id::{cluster_id, member_id};
 pub use member::{Attributes, ConfChangeContext, Member, RaftAttributes, conf_state_json, to_json};
 #[doc(hidden)]

@@ -57,13 +57,17 @@ pub trait StateMachine: Send + 'static {
     }
 
     /// No snapshot is taken before the entry at this index has been applied.
-    #[doc(hidden)]
+    ///
+    /// During a replay, the state can be ahead of the entry, and a snapshot would mix two positions. The default is
+    /// [`durable_index`](Self::durable_index). A state machine that wraps another one must forward this.
     fn first_snapshot_index(&self) -> u64 {
         self.durable_index()
     }
 
     /// Members that need an entry up to this index get a snapshot instead. Called after applying entries.
-    #[doc(hidden)]
+    ///
+    /// Use it for entries that another member could not apply with the same result. The default withholds none. A state
+    /// machine that wraps another one must forward this.
     fn withheld_index(&self) -> u64 {
         0
     }
@@ -152,7 +156,6 @@ impl std::fmt::Debug for PendingExport {
 }
 
 /// Returned by [`PendingSnapshot::make_durable`] to keep the log, and take the snapshot again after a later entry.
-#[doc(hidden)]
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 #[error("the state cannot be made durable yet")]
 pub struct SnapshotPostponed;

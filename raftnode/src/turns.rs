@@ -162,12 +162,6 @@ pub fn work_before_sleep() {
     }
 }
 
-/// The same as [`work_before_sleep`].
-#[deprecated(note = "use `work_before_sleep`; WAL writes always run on the WAL thread")]
-pub fn write_before_sleep() {
-    work_before_sleep();
-}
-
 /// Whether this thread works on the member's raft role before it sleeps: then nobody need be woken. Has it
 /// promise so. Not for the only voter, which writes in its turn.
 pub(crate) fn promise(turns: &Arc<Turns>) -> Announce {

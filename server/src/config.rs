@@ -397,13 +397,12 @@ impl Config {
     /// This member, for the commands in a message.
     pub(crate) fn subject(&self) -> Subject {
         let dir = DataDir::new(&self.data_dir, self.wal_dir.as_deref());
-        let token = Some(&*self.initial_cluster_token);
         Subject {
             recover: self.origin.invocation.recover_command(&self.name),
             engine: self.engine.map_or_default(|it| it.to_string()),
             config_file: self.origin.file.as_deref().map(absolute),
             overrides: self.origin.overrides.clone(),
-            ..subject(&dir, token)
+            ..subject(&dir)
         }
     }
 

@@ -66,21 +66,13 @@ pub use varve_backend as backend;
 /// The client that [`Server::client`] returns.
 pub use varve_client as client;
 pub use varve_machine::StartError;
-#[doc(hidden)]
-pub use varve_telemetry::logging::fatal_line_as;
 pub use varve_vfs::allow_mincore;
 
-/// What the `varve` binary and the tools are built from: configuration, logging, archives and restores.
+/// What the `varve` binary is built from, and the types of [`Config`]'s fields.
 ///
 /// To embed a member, [`ServerBuilder`] is enough.
 pub mod advanced {
-    pub use varve_archive::{Archive, ArchiveError, Chain, Frame, Moment};
-    pub use varve_rpc::dns::client_urls;
-    pub use varve_state::{
-        Changes, Identity, MemberPlace, Reached, Recovered, ReplayError, RestoreOptions, Rewind,
-        create, restore_archive, rewind, trial_restore,
-    };
-    pub use varve_telemetry::logging::{FATAL, LogGuard, fatal_line};
+    pub use varve_telemetry::logging::{FATAL, fatal_line_as};
     pub use varve_telemetry::profile::heap;
 
     pub use crate::config::{
@@ -89,7 +81,6 @@ pub mod advanced {
         JwtConfig, LeaseCheckpoints, LogFormat, LogLevel, LogOutput, LogRotation, MetricsLevel,
         Parsed, ProxyMode, Run, Scheme, TokenKind, TracingConfig, Warning,
     };
-    pub use crate::notify::notify;
     pub use crate::observe::logging::init as init_logging;
     pub use crate::run::{repair_is_scheduled, restart_may_help};
 }

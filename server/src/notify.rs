@@ -14,7 +14,7 @@ use std::os::unix::net::{SocketAddr, UnixDatagram};
 ///
 /// # Errors
 /// The socket is named but cannot be reached; the member serves nevertheless.
-pub fn notify(socket: Option<&OsStr>, state: &str) -> io::Result<bool> {
+pub(crate) fn notify(socket: Option<&OsStr>, state: &str) -> io::Result<bool> {
     let Some(name) = socket.filter(|name| !name.is_empty()) else {
         return Ok(false);
     };

@@ -28,15 +28,12 @@ use varve_rpc::Budget;
 use varve_vfs::DynFs;
 
 use crate::api::Api;
-use crate::config::CompatVersion;
-use crate::duties::versions::decision::Servers;
 use crate::duties::{self, lease_expiry, promotion, publish, scrub, v2_expiry, versions};
 use crate::listen::peer_http::PeerHttp;
 use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::start::assemble::Assembled;
 
-mod archive;
 mod auth;
 mod call;
 mod direct;
@@ -99,8 +96,6 @@ pub struct Member {
     /// The limit for learners whose entries carry none.
     max_learners: Arc<AtomicUsize>,
     keeps_leases: bool,
-    /// Locked while the task of [`keep_versions`](Self::keep_versions) runs.
-    version_check: Arc<tokio::sync::Mutex<()>>,
     /// Present once the member has begun to publish itself.
     is_published: Option<Arc<AtomicBool>>,
     /// Configuration at the snapshot that the log started from.
@@ -321,25 +316,6 @@ impl Member {
             .is_some_and(|is_published| is_published.load(Ordering::Relaxed))
     }
 
-    /// Looks whether the cluster version should change or a downgrade is over, as a leader does every few
-    /// seconds. `servers`: what the members stand in for; `None` when not all of them answer.
-    pub fn keep_versions(&mut self, servers: Option<Vec<CompatVersion>>) {
-        let releases = servers.into_iter().flatten();
-        let servers = Servers::of(releases.filter_map(|release| minor(release.server_version())));
-        let (core, status) = (Arc::clone(self.core()), self.node().status());
-        if status.is_leader
-            && let Ok(running) = Arc::clone(&self.version_check).try_lock_owned()
-        {
-            self.spawn(async move {
-                let _running = running;
-                // The next call repeats what fails.
-                drop(versions::change_version(&core, status.term, servers).await);
-                drop(versions::end_downgrade(&core, status.term, async { servers }).await);
-            });
-        }
-        self.go_on_looking();
-    }
-
     /// Whether an operator who has asked for a downgrade may restart this member as the older release.
     ///
     /// # Errors
@@ -446,11 +422,6 @@ impl Member {
     /// The peer URLs of a member that it lists.
     pub fn peer_urls(&self, id: u64) -> Option<Vec<String>> {
         Some(self.core().cluster().read().member(id)?.peer_urls.clone())
-    }
-
-    /// Whether this member knows that another was removed: it talks to that one no more.
-    pub fn has_removed(&self, id: u64) -> bool {
-        self.core().cluster().read().is_removed(id)
     }
 
     /// The configuration that the log started from.

@@ -46,7 +46,7 @@ pub use format::position::Position;
 pub use read::archive::{Archive, Ownership};
 pub use read::chain::{Base, Chain, Frame};
 pub use read::summary::{Gap, HistorySummary, Point, RestorableRange, TimelineSummary};
-pub use read::target::{Moment, Target};
+pub use read::target::Target;
 pub use repository::Repository;
 pub use store::directory::Directory;
 pub use store::{Content, Store, check_url};

@@ -45,8 +45,6 @@ pub enum Remedy {
 /// Clients may have seen revisions that a restore loses. The bump keeps those from being reused.
 pub const REVISION_BUMP: i64 = 1_000_000_000;
 
-const DEFAULT_TOKEN: &str = "etcd-cluster";
-
 /// The member that a command applies to.
 #[derive(Clone, Debug, Default)]
 pub struct Subject {
@@ -64,8 +62,6 @@ pub struct Subject {
     pub config_file: Option<PathBuf>,
     /// The names of the flags on its command line that override that file.
     pub overrides: Vec<String>,
-    /// Its `--initial-cluster-token`, which its files do not have.
-    pub token: Option<String>,
     pub id: u64,
     pub client_url: String,
     /// The number of users in its cluster.
@@ -99,10 +95,6 @@ impl Remedy {
         if let Some(file) = &member.config_file {
             server += " --config-file ";
             server += &shell::path(file);
-        }
-        if let Some(token) = member.token.as_deref().filter(|it| *it != DEFAULT_TOKEN) {
-            server += " --initial-cluster-token ";
-            server += &shell::word(token.as_bytes());
         }
         match self {
             Self::ListAlarms => "varvectl alarm list".to_owned(),

@@ -32,4 +32,4 @@ pub use promotion::report::{Promoted, Recency};
 pub use promotion::{PromoteOptions, Standby};
 pub use recovery::outcome::{Reached, Recovered, ReplayError};
 pub use recovery::rebuild::Rebuild;
-pub use recovery::{RestoreOptions, Rewind, restore_archive, rewind, trial_restore};
+pub use recovery::{RestoreOptions, restore_archive, trial_restore};

@@ -2,10 +2,10 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use varve_archive::{Chain, Moment};
-use varve_vfs::{DynFs, owner};
+use varve_archive::Chain;
+use varve_vfs::DynFs;
 
-use self::outcome::{Reached, Recovered, ReplayError};
+use self::outcome::{Recovered, ReplayError};
 use self::replay::{Replayed, replay};
 use super::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
 use crate::layout::{DB, REPLAY_SCRATCH, unusable};
@@ -13,21 +13,6 @@ use crate::layout::{DB, REPLAY_SCRATCH, unusable};
 pub(crate) mod outcome;
 pub(crate) mod rebuild;
 pub(crate) mod replay;
-
-/// The parameters of [`rewind`].
-#[derive(Debug)]
-pub struct Rewind<'a> {
-    /// The directories to create.
-    pub place: &'a MemberPlace,
-    /// The new member and its cluster.
-    pub identity: &'a Identity,
-    /// The recovery target.
-    pub to: Moment,
-    /// Fails if the archived cluster had other members, which may still be running.
-    pub only_if_alone: bool,
-    /// Adds this to the revision and marks the result as compacted.
-    pub revision_bump: Option<i64>,
-}
 
 /// The options of [`restore_archive`].
 #[derive(Clone, Copy, Debug, Default)]
@@ -41,38 +26,6 @@ pub struct RestoreOptions {
     pub reject_unfinished_restore: bool,
     /// Fails if this member of a multi-member cluster was already restored to the same point, and has archived since.
     pub reject_repeated_restore: bool,
-}
-
-/// Like [`restore_archive`], on the real file system.
-pub fn rewind(
-    wanted: &Rewind<'_>,
-    chain: &mut Chain,
-    copied: &mut dyn FnMut(u64),
-) -> Result<Reached, ReplayError> {
-    chain.retarget(wanted.to.into())?;
-    let options = RestoreOptions {
-        revision_bump: wanted.revision_bump,
-        only_if_alone: wanted.only_if_alone,
-        ..RestoreOptions::default()
-    };
-    // Callers of this function expect progress for the base only.
-    let mut remaining = chain.base_bytes();
-    let mut progress = |bytes: u64| {
-        copied(bytes.min(remaining));
-        remaining = remaining.saturating_sub(bytes);
-    };
-    let recovered = restore_archive(
-        &owner::preserving_fs(),
-        chain,
-        wanted.place,
-        wanted.identity,
-        options,
-        &mut progress,
-    )?;
-    for warning in &recovered.warnings {
-        tracing::warn!("{warning}");
-    }
-    Ok(recovered.reached())
 }
 
 /// Creates the data directory of a member of a new cluster, with the state at the chain's target. `progress` receives

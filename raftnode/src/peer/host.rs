@@ -49,14 +49,8 @@ pub trait PeerHost: Send + Sync + 'static {
     /// Called when a received database is durable, with the total transfer time and the time of the final sync.
     fn database_received(&self, _took: Duration, _sync: Duration) {}
 
-    /// Called when a peer reports that this member was removed.
-    fn removed_from_cluster(&self);
-
-    /// The same, with the ID of the peer that reports it. The peer repeats its report at each connection attempt.
-    #[doc(hidden)]
-    fn removed_by(&self, _id: u64) {
-        self.removed_from_cluster();
-    }
+    /// Called when the peer `id` reports that this member was removed. It repeats its report at each connection attempt.
+    fn removed_by(&self, id: u64);
 }
 
 /// Why an incoming message was rejected.

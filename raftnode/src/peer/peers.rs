@@ -229,13 +229,6 @@ impl Peers {
         }
     }
 
-    /// Removes all peers, for example before loading the membership from a snapshot.
-    pub fn remove_all_peers(&self) {
-        // Dropped without the lock: what they report may come back here.
-        let removed = std::mem::take(&mut self.inner.members.write().peers);
-        drop(removed);
-    }
-
     /// Registers URLs for responding to a member that is not in the configuration yet. Invalid URLs are ignored,
     /// and the number of such members is limited.
     pub fn add_remote(&self, id: u64, urls: &[String]) {

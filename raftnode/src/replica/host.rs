@@ -65,7 +65,7 @@ impl<S: ReplicatedState> PeerHost for Host<S> {
         self.node.report_snapshot(id, sent);
     }
 
-    fn removed_from_cluster(&self) {
+    fn removed_by(&self, _id: u64) {
         self.shared.removed();
     }
 }

@@ -11,7 +11,6 @@
 mod cluster;
 mod counter;
 mod crash;
-mod deprecated_api;
 mod errors;
 mod example;
 mod panics;

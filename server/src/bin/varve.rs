@@ -175,7 +175,7 @@ fn fatal(is_plain: bool, message: &str, error: &str) -> String {
     } else {
         LogFormat::Json
     };
-    varve_server::fatal_line_as(format, message, error)
+    varve_server::advanced::fatal_line_as(format, message, error)
         .trim_end()
         .to_owned()
 }

@@ -14,7 +14,7 @@ const RETRY: Duration = Duration::from_millis(200);
 const LOG_EVERY: u32 = 50;
 
 /// Whether the learner `id` needs no operator for its promotion.
-pub(crate) fn promotes_itself(config: &Config, id: u64) -> bool {
+fn promotes_itself(config: &Config, id: u64) -> bool {
     config.auto_rejoin && is_replacement(id)
 }
 

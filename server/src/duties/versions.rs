@@ -79,11 +79,7 @@ async fn watch_version(core: &Core) {
     }
 }
 
-pub(crate) async fn change_version(
-    core: &Core,
-    term: u64,
-    servers: Option<Servers>,
-) -> Result<(), Status> {
+async fn change_version(core: &Core, term: u64, servers: Option<Servers>) -> Result<(), Status> {
     let Some(Change { from, to }) = version_change(core, servers).await? else {
         return Ok(());
     };
@@ -110,7 +106,7 @@ async fn watch_downgrade(core: &Core) {
     }
 }
 
-pub(crate) async fn end_downgrade(
+async fn end_downgrade(
     core: &Core,
     term: u64,
     servers: impl Future<Output = Option<Servers>>,

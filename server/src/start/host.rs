@@ -131,13 +131,9 @@ impl PeerHost for MemberHost {
         self.metrics.observe_received_database(took, sync);
     }
 
-    fn removed_from_cluster(&self) {
-        Ending::Removed.report(&self.ending);
-    }
-
     fn removed_by(&self, id: u64) {
         if self.fork_check.accepts_removal(id) {
-            self.removed_from_cluster();
+            Ending::Removed.report(&self.ending);
         }
     }
 }

@@ -235,7 +235,6 @@ pub(super) fn open_with(
         is_simulated: false,
         max_learners,
         keeps_leases: false,
-        version_check: Arc::default(),
         is_published: None,
         first_conf_state: first_conf_state.unwrap_or_default(),
         executor: Arc::clone(&executor),

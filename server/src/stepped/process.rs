@@ -17,7 +17,6 @@ use super::open::{self, repair};
 use super::{Member, Numbers, Seeded, Settings, V2Store};
 use crate::config::{Config, InitialCluster, JoinConfig, Url};
 use crate::duties::archive::ArchiveTap;
-use crate::duties::promotion::promotes_itself;
 use crate::duties::{scrub, versions};
 use crate::member::core::Core;
 use crate::member::events::Ending;
@@ -321,15 +320,6 @@ impl Process {
         self.is_ready && !self.has_ended()
     }
 
-    /// Whether it is a learner that asks the leader for its promotion.
-    pub fn wants_promotion(&self) -> bool {
-        self.member.as_ref().is_some_and(|member| {
-            self.is_ready
-                && member.node().status().is_learner
-                && promotes_itself(&self.config, member.ids().1)
-        })
-    }
-
     /// Reads the database back and compares it with the peers'. Returns whether a quorum has other contents.
     pub fn scrub(&mut self, peers: &dyn Peers) -> bool {
         let Some(member) = &self.member else {
@@ -344,13 +334,6 @@ impl Process {
         member.spawn(scrub::compare_now(Arc::clone(member.core())));
         member.run_with(peers);
         member.is_outvoted()
-    }
-
-    /// A peer has responded that this member was removed.
-    pub fn notice_removal(&self) {
-        if let Some(member) = &self.member {
-            member.host().removed_from_cluster();
-        }
     }
 
     /// Whether the member has stopped by itself, so that [`exit`](Self::exit) is due.

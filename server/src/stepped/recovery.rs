@@ -1,6 +1,5 @@
-//! Lease handovers, recovery and rejoins. They run the server's code; the caller connects the members.
+//! Lease handovers and recovery. They run the server's code; the caller connects the members.
 use std::path::Path;
-use std::sync::Arc;
 use std::time::Duration;
 
 use varve_machine::StartError;
@@ -10,11 +9,9 @@ use varve_vfs::DynFs;
 
 use super::direct::{Peers, network};
 use super::open::{config, repair};
-use super::{Call, Member, Response, Settings};
-use crate::member::replace::next_step;
-use crate::peers::routes::RejoinRequest;
+use super::{Member, Settings};
 use crate::seeded::RecoveryBug;
-use crate::start::repair::{Ended, Startup};
+use crate::start::repair::Startup;
 
 /// The result of [`Member::recover`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,41 +70,6 @@ impl Member {
     /// The remaining lease times at the end of `term`, if this member ended it with a leadership transfer.
     pub fn take_lease_handover(&self, term: u64) -> Option<Vec<(i64, Duration)>> {
         self.core().handover().take(term, self.store().lessor())
-    }
-
-    /// Replaces the member at `peer_urls`, which has lost its data, with the learner `new_id`.
-    pub fn replace_member(&self, peer_urls: Vec<String>, lost_id: u64, new_id: u64) -> Call {
-        let core = Arc::clone(self.core());
-        let request = RejoinRequest {
-            peer_urls,
-            lost_id: Some(lost_id),
-            ..RejoinRequest::default()
-        };
-        self.begin(async move {
-            core.linearizable_read().await?;
-            loop {
-                let step = next_step(&core.cluster().read(), &request);
-                let Some((kind, id, context)) = step.change(&request, |_| new_id) else {
-                    return Ok(Response::Done);
-                };
-                core.configure(kind, id, context, || Ok(())).await?;
-            }
-        })
-    }
-
-    /// Records in a stopped member's journal that it has read corrupt data, as a server does before it restarts.
-    ///
-    /// # Errors
-    /// The settings are invalid, or the directory cannot be listed.
-    pub fn record_corruption(
-        fs: &DynFs,
-        settings: &Settings,
-        cause: &str,
-    ) -> Result<(), StartError> {
-        let config = config(settings)?;
-        let error = StartError::Damaged(cause.to_owned());
-        repair(fs, settings, &config).record(&error, Ended::default());
-        Ok(())
     }
 
     /// One round of what a server does before it opens its directory. `waited` is the time since the first round.

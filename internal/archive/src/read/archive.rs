@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::chain::Chain;
 use super::history::{History, OUTVOTED_SUFFIX, group};
 use super::summary::{HistorySummary, summarize};
-use super::target::{Moment, Target, narrow};
+use super::target::{Target, narrow};
 use super::timeline::{Timeline, load_all};
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::Writer;
@@ -70,15 +70,6 @@ impl Archive {
             .iter()
             .filter(|history| history.superseded_by.is_none())
             .try_for_each(|history| history.timelines[0].check_keys(&self.repository))
-    }
-
-    /// Like [`Archive::plan`], for a [`Moment`].
-    pub fn chain(
-        &self,
-        to: Moment,
-        timeline: Option<&str>,
-    ) -> std::result::Result<Chain, ArchiveError> {
-        self.plan(to.into(), timeline)
     }
 
     /// Plans a restore to `target`, in the history that contains `timeline` if one is given.

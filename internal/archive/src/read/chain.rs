@@ -10,7 +10,7 @@ use varve_vfs::{DynFs, OpenOptions};
 use super::history::{BaseObjects, History, contiguous};
 use super::prefetch::Prefetch;
 use super::summary::{HistorySummary, summarize};
-use super::target::{Moment, Target};
+use super::target::Target;
 use super::timeline::Timeline;
 use super::{base, time};
 use crate::clock::format_time;
@@ -127,14 +127,6 @@ impl Chain {
         self.target
     }
 
-    /// Plans again for another target in the same history.
-    pub fn retarget(&mut self, target: Target) -> Result<()> {
-        if target != self.target {
-            *self = Self::plan(&self.repository, &self.timelines, &self.history, target)?;
-        }
-        Ok(())
-    }
-
     /// Starts from the oldest base instead of the best one, so that the replay covers all retained entries.
     pub fn use_oldest_base(&mut self) {
         self.bases.sort_by_key(|base| base.database.name.end.index);
@@ -193,16 +185,6 @@ impl Chain {
     /// The size of the segments read so far.
     pub fn replayed_bytes(&self) -> u64 {
         self.cursor.lock().downloaded_bytes
-    }
-
-    /// Like [`Chain::fetch_base`], without the description.
-    pub fn copy_base(
-        &self,
-        fs: &DynFs,
-        to: &Path,
-        copied: &mut dyn FnMut(u64),
-    ) -> std::result::Result<(), ArchiveError> {
-        self.fetch_base(fs, to, copied).map(drop)
     }
 
     /// Downloads the database to a new file and syncs it. `copied` receives the size of each block.
@@ -392,15 +374,7 @@ impl Chain {
     /// After the last frame, checks that the target was reached exactly. A revision target was not: the caller would
     /// have stopped at it.
     pub fn finish(&self) -> Result<()> {
-        self.check_end(self.target)
-    }
-
-    /// Like [`Chain::finish`], for the given target.
-    pub fn end(&self, to: Moment) -> std::result::Result<(), ArchiveError> {
-        self.check_end(to.into())
-    }
-
-    fn check_end(&self, target: Target) -> Result<()> {
+        let target = self.target;
         let (index, tip) = (self.position().index, self.history.tip().index);
         let is_reached = match (target, self.doubt) {
             (Target::Time(time_ms), Some(reason))

@@ -2,17 +2,6 @@
 use super::history::History;
 use super::timeline::Timeline;
 
-/// A recovery target. [`Target`] has more options.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Moment {
-    /// The state immediately after this revision.
-    Revision(i64),
-    /// The state at this Unix time in milliseconds.
-    Time(u64),
-    /// The newest archived state.
-    Latest,
-}
-
 /// A recovery target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -25,16 +14,6 @@ pub enum Target {
     Time(u64),
     /// The newest archived state.
     Latest,
-}
-
-impl From<Moment> for Target {
-    fn from(moment: Moment) -> Self {
-        match moment {
-            Moment::Revision(revision) => Self::Revision(revision),
-            Moment::Time(time_ms) => Self::Time(time_ms),
-            Moment::Latest => Self::Latest,
-        }
-    }
 }
 
 impl Target {

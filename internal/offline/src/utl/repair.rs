@@ -33,12 +33,9 @@ pub struct Repair {
     /// The member's --backend, if its database is missing [default: btree]
     #[arg(long, value_name = "ENGINE")]
     backend: Option<Backend>,
-    /// The member's --config-file, for the restore that this command may suggest
+    /// The member's --config-file, for the next step that this command may suggest
     #[arg(long, value_name = "FILE")]
     config_file: Option<PathBuf>,
-    /// The member's --initial-cluster-token, for the restore that this command may suggest
-    #[arg(long, value_name = "TOKEN")]
-    initial_cluster_token: Option<String>,
     /// Carry out the plan [default: show it, change nothing and exit with 2]
     #[arg(long)]
     apply: bool,
@@ -84,7 +81,6 @@ pub(super) fn run(args: &Repair, console: &mut Console<'_>) -> Result<u8> {
     let context = || format!("failed to repair {}", root.display());
     let flags = Subject {
         config_file: args.config_file.clone(),
-        token: args.initial_cluster_token.clone(),
         ..Subject::default()
     };
     let plan = files

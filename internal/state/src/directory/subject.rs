@@ -8,7 +8,7 @@ use varve_vfs::is_link_or_mount;
 use crate::layout::{DataDir, MEMBER, WAL};
 
 /// The member in `dir`.
-pub fn subject(dir: &DataDir, token: Option<&str>) -> Subject {
+pub fn subject(dir: &DataDir) -> Subject {
     let data_dir = absolute(&dir.root);
     let wal_dir = Some(absolute(&dir.wal)).filter(|wal| *wal != data_dir.join(MEMBER).join(WAL));
     // A separate WAL goes first, because it can be inside the data directory.
@@ -21,7 +21,6 @@ pub fn subject(dir: &DataDir, token: Option<&str>) -> Subject {
         move_aside: moves.join(" && "),
         data_dir,
         wal_dir,
-        token: token.map(str::to_owned),
         ..Subject::default()
     }
 }

@@ -74,7 +74,7 @@ impl PeerHost for TestHost {
         drop(self.reports.send(Report::Snapshot(id, sent)));
     }
 
-    fn removed_from_cluster(&self) {
+    fn removed_by(&self, _id: u64) {
         drop(self.reports.send(Report::RemovedFromCluster));
     }
 }

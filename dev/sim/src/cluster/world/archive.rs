@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use varve_archive::{Archiver, Clock, Policy, Repository, Target, Task};
-use varve_server::advanced::{ReplayError, RestoreOptions};
+use varve_state::{ReplayError, RestoreOptions};
 use varve_vfs::{CrashRule, Fs as _, SimFs};
 
 use self::bucket::Bucket;

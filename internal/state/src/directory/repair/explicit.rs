@@ -122,7 +122,7 @@ impl Files {
         let member = Subject {
             engine: self.engine.map_or_default(|it| it.to_string()),
             config_file: flags.and_then(|it| it.config_file.as_deref().map(absolute)),
-            ..subject(&self.dir, flags.and_then(|it| it.token.as_deref()))
+            ..subject(&self.dir)
         };
         advice.for_member(&member)
     }

@@ -2,10 +2,10 @@
 use std::sync::Arc;
 
 use varve_archive::{Archive, ArchiveError, Repository, TIME_RESOLUTION_MS, Target};
-use varve_server::advanced::{
+use varve_server::stepped::{Member, Numbers, Seeded, Settings};
+use varve_state::{
     Identity, InitialCluster, MemberPlace, ReplayError, restore_archive, trial_restore,
 };
-use varve_server::stepped::{Member, Numbers, Seeded, Settings};
 use varve_vfs::{CrashRule, SimFs};
 
 use crate::check::{Checked, Property, Violation};

@@ -2,9 +2,9 @@
 use std::io::Read as _;
 
 use varve_rpc::RpcError;
-use varve_server::advanced::{Changes, Identity, InitialCluster, MemberPlace, create};
 use varve_server::stepped::{Member, Request};
 use varve_server::{EngineKind, StartError};
+use varve_state::{Changes, Identity, InitialCluster, MemberPlace, create};
 use varve_vfs::durable;
 
 use super::damage;
