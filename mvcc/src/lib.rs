@@ -49,7 +49,6 @@ pub use checkpoint::inspect::{IndexReport, IndexStatus, inspect_index};
 pub use clock::{Clock, ManualClock, SystemClock};
 #[cfg(feature = "serde")]
 pub use db::Cbor;
-#[doc(hidden)]
 pub use db::KeyEncoder;
 pub use db::{
     AsKey, CodecError, Commit, Db, DbOptions, EventStream, History, Iter, KeyBounds, KeyPrefix,

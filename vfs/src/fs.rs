@@ -178,8 +178,8 @@ pub trait File: Send + Sync + Debug {
     /// (`fallocate` mode 0, with `ftruncate` where the file system has none).
     fn allocate(&self, len_bytes: u64) -> io::Result<()>;
 
-    /// The disk space that the file occupies, or `None` if the system does not report it.
-    #[doc(hidden)]
+    /// The disk space that the file occupies, or `None` if the system does not report it. The default asks the
+    /// [real file](Self::as_real), so a wrapper that hides that file should forward this.
     fn allocated_bytes(&self) -> io::Result<Option<u64>> {
         #[cfg(unix)]
         if let Some(file) = self.as_real() {
@@ -276,8 +276,11 @@ pub trait Fs: Send + Sync + Debug {
     /// Creates a directory and its missing parents with permission bits `mode`.
     fn create_dir_all(&self, path: &Path, mode: u32) -> io::Result<()>;
 
-    /// Creates a directory if it is missing, but never its parent. The default implementation is not atomic.
-    #[doc(hidden)]
+    /// Creates a directory if it is missing, but never its parent. A missing parent may be a volume that is not
+    /// mounted, and data must not be written below its mount point.
+    ///
+    /// The default checks the parent and calls [`create_dir_all`](Self::create_dir_all), which is not atomic. A wrapper
+    /// should forward this.
     fn create_child_dir(&self, path: &Path, mode: u32) -> io::Result<()> {
         self.metadata(&parent_dir(path))?;
         self.create_dir_all(path, mode)
@@ -325,7 +328,9 @@ pub trait Fs: Send + Sync + Debug {
 
     /// Resolves symbolic links. A file system without a [working directory](Self::working_dir), such as the simulated
     /// disk, returns `Unsupported`.
-    #[doc(hidden)]
+    ///
+    /// The default resolves the path on the real file system, so override it if you have a working directory and
+    /// translate paths.
     fn canonicalize(&self, path: &Path) -> io::Result<PathBuf> {
         let dir = self.working_dir().ok_or(io::ErrorKind::Unsupported)?;
         dir.join(path).canonicalize()

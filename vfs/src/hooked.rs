@@ -36,13 +36,11 @@ pub trait FsHooks: Send + Sync + Debug {
     }
 
     /// Overrides [`Fs::create_child_dir`].
-    #[doc(hidden)]
     fn create_child_dir(&self, fs: &dyn Fs, path: &Path, mode: u32) -> io::Result<()> {
         fs.create_child_dir(path, mode)
     }
 
     /// Overrides [`Fs::canonicalize`].
-    #[doc(hidden)]
     fn canonicalize(&self, fs: &dyn Fs, path: &Path) -> io::Result<PathBuf> {
         fs.canonicalize(path)
     }

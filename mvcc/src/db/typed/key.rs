@@ -33,21 +33,19 @@ const ESCAPE: u8 = 1;
 ///
 /// The encoding is a stored format, so implement this trait only through [`typed_key!`](crate::typed_key).
 pub trait TypedKey: Sized {
-    #[doc(hidden)]
+    /// Writes the code of this type, which a keyspace stores to reject keys of another one.
     fn write_type(out: &mut Encoder);
 
     /// Consumes one key from the front of `input`. `None` unless that is the encoding of a key.
-    #[doc(hidden)]
     fn read(input: &mut &[u8]) -> Option<Self>;
 }
 
 /// A key of type `K`, or a tuple of its leading elements such as `(7,)` for `(u64, String)`.
 pub trait KeyPrefix<K> {
-    #[doc(hidden)]
+    /// Writes the encoding, whose bytes sort as the keys do.
     fn write(&self, out: &mut Encoder);
 
     /// Writes what all keys that start with this one have in common.
-    #[doc(hidden)]
     fn write_start(&self, out: &mut Encoder) {
         self.write(out);
     }
@@ -56,9 +54,8 @@ pub trait KeyPrefix<K> {
 /// A complete key of type `K`, owned or borrowed. See [`TypedKey`].
 pub trait AsKey<K>: KeyPrefix<K> {}
 
-/// The encoded bytes.
+/// The output of [`TypedKey`] and [`KeyPrefix`]. Only the built-in key types write bytes to it.
 #[derive(Debug)]
-#[doc(hidden)]
 pub struct Encoder(pub(super) Vec<u8>);
 
 impl<K, T: KeyPrefix<K> + ?Sized> KeyPrefix<K> for &T {
