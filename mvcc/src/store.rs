@@ -16,6 +16,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
+use varve_backend::Stamp;
 use varve_backend::{Backend, BackendOptions, Engine, Export};
 
 use crate::background;
@@ -27,8 +28,6 @@ use crate::error::{Error, Result};
 use crate::hash;
 use crate::restore::{Restored, restore};
 use crate::schema;
-
-pub use varve_backend::Stamp;
 
 pub use crate::compare::{Comparison, KeyField};
 pub use crate::hash::{HashKv, hash_snapshot};

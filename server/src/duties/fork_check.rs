@@ -22,10 +22,11 @@ use varve_diagnosis::advice;
 use varve_machine::StartError;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
-use varve_state::evidence::{FIRST_TERM, LogScan, Overlap};
+use varve_state::evidence::{LogScan, Overlap};
 use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};
 use varve_vfs::DynFs;
+use varve_wal::outline::FIRST_TERM;
 
 use self::gate::{Gate, Outcome, Peer};
 use self::record::Recorder;

@@ -13,7 +13,7 @@ use varve_proto::membershippb::{
 };
 use varve_raftnode::membership::Attributes;
 use varve_rpc::{RpcError, Status};
-use varve_state::evidence::FIRST_TERM;
+use varve_wal::outline::FIRST_TERM;
 
 use crate::config::{CompatVersion, Config};
 use crate::member::core::Core;

@@ -9,9 +9,10 @@ use futures_util::future::join_all;
 use varve_machine::StartError;
 use varve_machine::apply::conf_change::has_listed;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_state::evidence::{FIRST_TERM, Overlap};
+use varve_state::evidence::Overlap;
 use varve_state::refusal::{Evidence, decide};
 use varve_vfs::DynFs;
+use varve_wal::outline::FIRST_TERM;
 
 use super::logs;
 use crate::member::core::Core;

@@ -2,11 +2,12 @@
 use std::path::Path;
 
 use varve_vfs::{DynFs, parent_dir};
+use varve_wal::outline::FIRST_TERM;
 
 use super::source::Source;
 use super::{Request, is_url};
 use crate::directory::absolute;
-use crate::evidence::{FIRST_TERM, Journal};
+use crate::evidence::Journal;
 use crate::layout::DataDir;
 
 /// Reads each source once. The member's own directory comes first.

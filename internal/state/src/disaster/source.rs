@@ -18,6 +18,7 @@ use varve_machine::{CompatVersion, EngineKind, StartError};
 use varve_mvcc::store::hash_snapshot;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
+use varve_wal::outline::FIRST_TERM;
 use varve_wal::outline::{End, Outline};
 
 use self::archive::{Archived, Histories};
@@ -29,7 +30,7 @@ use crate::directory::digest::Digest;
 use crate::directory::locate::{Kind, Located, locate};
 use crate::directory::packed::unpack;
 use crate::directory::plan::check_pages;
-use crate::evidence::{Depth, FIRST_TERM, Files, LogScan, Objection, Overlap, StoredState};
+use crate::evidence::{Depth, Files, LogScan, Objection, Overlap, StoredState};
 use crate::layout::DataDir;
 use crate::promotion::source::Source as Standby;
 use crate::read_only::ReadOnlyFs;

@@ -10,9 +10,10 @@ use varve_raftnode::Bootstrapped;
 use varve_snap::SnapName;
 use varve_vfs::{DynFs, FileStat, OpenOptions};
 use varve_wal::WalOptions;
+use varve_wal::outline::FIRST_TERM;
 
 use super::journal::Journal;
-use super::wal_scan::{Depth, FIRST_TERM, LogScan, Origin};
+use super::wal_scan::{Depth, LogScan, Origin};
 use crate::database::{Database, EngineOptions};
 use crate::layout::{DataDir, unusable};
 use crate::read_only::ReadOnlyFs;

@@ -16,10 +16,11 @@ use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{self, Cluster};
 use varve_snap::Snapshotter;
 use varve_vfs::DynFs;
+use varve_wal::outline::FIRST_TERM;
 
 use super::files::{Files, snapshot_files};
 use super::stored::StoredState;
-use super::wal_scan::{Depth, FIRST_TERM, LogScan, Origin, Overlap};
+use super::wal_scan::{Depth, LogScan, Origin, Overlap};
 use crate::database::consistent_index;
 use crate::layout::{DataDir, unusable};
 use crate::side_file::{Contents, SideFile};

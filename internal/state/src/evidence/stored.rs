@@ -14,8 +14,8 @@ use varve_mvcc::schema;
 use varve_mvcc::store::hash_snapshot;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, OpenOptions};
+use varve_wal::outline::FIRST_TERM;
 
-use super::wal_scan::FIRST_TERM;
 use crate::database::{Database, consistent_index};
 use crate::read_only::ReadOnlyFs;
 

@@ -14,8 +14,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
-pub use varve_wal::outline::FIRST_TERM;
-use varve_wal::outline::{Added, Outline};
+use varve_wal::outline::{Added, FIRST_TERM, Outline};
 
 /// How much of a WAL to read and keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

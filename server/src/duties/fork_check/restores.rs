@@ -18,8 +18,9 @@ use varve_machine::StartError;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
-use varve_state::evidence::{Depth, FIRST_TERM, LogScan, Overlap};
+use varve_state::evidence::{Depth, LogScan, Overlap};
 use varve_state::log_check::Lineage;
+use varve_wal::outline::FIRST_TERM;
 
 use super::lineage::{Exchange, Excluded, Relation, derive};
 use super::record::Recorder;

@@ -10,7 +10,7 @@ use serde_json::{Map, Value as Json, json};
 use varve_backend::{Bucket, Direction, KeyRange, Snapshot};
 use varve_mvcc::schema;
 use varve_raftnode::membership::Member;
-use varve_state::evidence::FIRST_TERM;
+use varve_wal::outline::FIRST_TERM;
 
 use crate::console::Console;
 use crate::dump_db::decode;
