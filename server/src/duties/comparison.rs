@@ -353,11 +353,8 @@ pub(crate) async fn compare(
             _ => (voter.id, None),
         }
     });
-    let (own, mut peers) = tokio::join!(state_of(core, own, speed), join_all(theirs));
+    let (own, peers) = tokio::join!(state_of(core, own, speed), join_all(theirs));
     let own = own.ok()?;
-    for state in peers.iter_mut().filter_map(|(_, state)| state.as_mut()) {
-        state.digest = state.digest.comparable_to(own.digest);
-    }
     Some(Comparison { index, own, peers })
 }
 

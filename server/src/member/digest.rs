@@ -110,7 +110,7 @@ impl Pinned {
             auth: hash_bucket(rows, auth, schema::AUTH_USERS)?,
             leases: hash_bucket(rows, 0, schema::LEASE)?,
             members: self.membership.members,
-            conf_state: Some(self.membership.conf_state),
+            conf_state: self.membership.conf_state,
         }))
     }
 }

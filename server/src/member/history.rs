@@ -49,7 +49,7 @@ pub(crate) fn report(
         } else {
             Vec::new()
         },
-        revision: Some(revision),
+        revision,
         provenance: Provenance::read(fs, dir, cluster.cluster_id),
     })
 }

@@ -15,14 +15,8 @@ const LIMIT_TIMEOUT: Duration = Duration::from_secs(1);
 impl Core {
     /// Returns the change to propose. Applying checks it again, because another one may be committed first.
     pub(super) async fn validate_change(&self, change: ConfChange) -> Result<ConfChange, Status> {
-        let (mut limit, mut has_etcd) = (self.config().max_learners, false);
-        if adds_learner(&change) {
-            for reported in self.limits_of_peers().await {
-                limit = limit.min(reported.unwrap_or(limit));
-                has_etcd |= reported.is_none();
-            }
-        }
-        let limited = with_limit(change.clone(), limit);
+        let has_etcd = adds_learner(&change) && self.has_etcd_peer().await;
+        let limited = with_limit(change.clone(), self.config().max_learners);
         if check(&self.cluster().read(), &limited).is_err() {
             // This member may be behind.
             self.linearizable_read().await?;
@@ -33,8 +27,8 @@ impl Core {
         Ok(if is_local { change } else { limited })
     }
 
-    /// The limit that each responding peer checks when it applies an entry, or `None` if it does not report one.
-    async fn limits_of_peers(&self) -> Vec<Option<usize>> {
+    /// Whether a peer responds that it has no route for its limit.
+    async fn has_etcd_peer(&self) -> bool {
         let mut peers = self.other_members();
         peers.retain(|peer| peer.is_started() || self.links().is_connected(peer.id));
         let body = LimitRequest {
@@ -42,8 +36,9 @@ impl Core {
         };
         let responses = join_all(peers.iter().map(|peer| {
             let request = routes::request(routes::MAX_LEARNERS, self.header().cluster_id, &body);
-            self.peer_client().call_member(peer, request, LIMIT_TIMEOUT)
+            self.peer_client()
+                .call_member::<usize>(peer, request, LIMIT_TIMEOUT)
         }));
-        responses.await.into_iter().flatten().collect()
+        responses.await.iter().any(|it| matches!(it, Ok(None)))
     }
 }

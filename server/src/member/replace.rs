@@ -256,7 +256,7 @@ fn check_learner_slot(
         .filter(|member| member.is_learner && member.id != old);
     let ids: Vec<_> = learners.map(|member| format!("{:x}", member.id)).collect();
     let limits = cluster.members().map(|member| match member.id {
-        id if id == old => (request.max_learners, id),
+        id if id == old => (Some(request.max_learners), id),
         id if id == cluster.local_id => (Some(cluster.max_learners), id),
         id => (host.max_learners(member), id),
     });
@@ -342,7 +342,7 @@ impl Core {
         let proof = self.peer_client().verify(&urls, cluster_id, claim, timeout);
         match proof.await {
             Proof::Vouched => Ok(()),
-            Proof::OlderStarting(found) if request.early.is_none_or(|early| early == found) => {
+            Proof::OlderStarting(found) if request.early == found => {
                 // Without a ticket, the process itself must report the loss, and the data must go to the same URLs.
                 let has_lost_wal = matches!(found, Early::NoData | Early::HasRun(_));
                 if is_certified || has_lost_wal && same_urls(&urls, &request.peer_urls).await {

@@ -51,10 +51,10 @@ pub(crate) struct MemberRequest {
     pub(crate) id: u64,
 }
 
-/// The optional body of [`MAX_LEARNERS`], which Varve 0.2 ignores.
+/// The optional body of [`MAX_LEARNERS`].
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct LimitRequest {
-    /// Asks for the limit that the member checks when it applies an entry, instead of its flag.
+    /// Asks for the limit that the member checks when it applies an entry, instead of its flag. Varve has none.
     pub(crate) when_applying: bool,
 }
 
@@ -75,7 +75,7 @@ pub(crate) struct LeasesRequest {
     pub(crate) index: u64,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct RejoinRequest {
     pub(crate) peer_urls: Vec<String>,
     /// Whether the member is known to have had a WAL.
@@ -83,17 +83,13 @@ pub(crate) struct RejoinRequest {
     /// The ID in that WAL, if it was readable.
     pub(crate) lost_id: Option<u64>,
     /// Whether the WAL is absent or out of date, as under a mount point whose volume is not mounted yet.
-    #[serde(default)]
     pub(crate) log_may_return: bool,
     /// Other spellings of `peer_urls` under which the member may be listed.
-    #[serde(default)]
     pub(crate) aliases: Vec<String>,
     /// Its `--max-learners`.
-    #[serde(default)]
-    pub(crate) max_learners: Option<usize>,
-    /// What it reports at its peer URLs meanwhile. Varve 0.3 omits this.
-    #[serde(default)]
-    pub(crate) early: Option<Early>,
+    pub(crate) max_learners: usize,
+    /// What it reports at its peer URLs meanwhile.
+    pub(crate) early: Early,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -150,9 +146,7 @@ pub(crate) struct Starting {
     pub(crate) last_index: u64,
     pub(crate) origin: Origin,
     /// A hash of its `--initial-cluster-token`, if it has run before.
-    #[serde(default)]
     pub(crate) token: Option<u64>,
-    #[serde(default)]
     pub(crate) provenance: Option<Provenance>,
 }
 
@@ -192,8 +186,7 @@ pub(crate) struct History {
     pub(crate) anchor: Option<Position>,
     pub(crate) committed: u64,
     pub(crate) last_index: u64,
-    /// The term of that entry, or 0 if it is unknown. Varve 0.4 does not report it.
-    #[serde(default)]
+    /// The term of that entry, or 0 if it is unknown.
     pub(crate) last_term: u64,
     pub(crate) origin: Origin,
     /// Whether a quorum has just confirmed that this member has all committed entries.
@@ -203,15 +196,11 @@ pub(crate) struct History {
     pub(crate) members: Vec<Member>,
     pub(crate) removed: Vec<u64>,
     /// Whether it is one of two voters, and no pending conf change could allow a quorum without it.
-    #[serde(default)]
     pub(crate) is_one_of_two: bool,
     /// The first index of each term in its WAL, with that term. Only one of two voters reports them.
-    #[serde(default)]
     pub(crate) terms: Vec<(u64, u64)>,
-    /// The store's revision. Varve 0.4 reports neither of these.
-    #[serde(default)]
-    pub(crate) revision: Option<i64>,
-    #[serde(default)]
+    /// The store's revision.
+    pub(crate) revision: i64,
     pub(crate) provenance: Option<Provenance>,
 }
 
@@ -231,8 +220,7 @@ pub(crate) struct StateRequest {
     pub(crate) index: u64,
     /// Hashing reads the whole database, so it is requested only once all members have pinned the index.
     pub(crate) hash_keys: bool,
-    /// Whether to hash at the scrub's rate. Varve 0.3 ignores it.
-    #[serde(default)]
+    /// Whether to hash at the scrub's rate.
     pub(crate) is_paced: bool,
 }
 
@@ -245,8 +233,7 @@ pub(crate) enum StateResponse {
         digest: Digest,
         /// Whether the database came from another member and has not been confirmed since.
         is_copy: bool,
-        /// Whether its fingerprint proves that the database is the result of the log alone. Varve 0.2 has none.
-        #[serde(default)]
+        /// Whether its fingerprint proves that the database is the result of the log alone.
         is_from_log: bool,
     },
     /// The member has already applied up to this later index.
@@ -263,19 +250,8 @@ pub(crate) struct Digest {
     pub(crate) auth: u32,
     pub(crate) leases: u32,
     pub(crate) members: u32,
-    /// Raft's configuration. Varve 0.2 does not report it.
-    #[serde(default)]
-    pub(crate) conf_state: Option<u32>,
-}
-
-impl Digest {
-    /// Leaves the membership out of a comparison with Varve 0.2, whose uncorrected lists must not outvote this member's.
-    pub(crate) fn comparable_to(mut self, own: Self) -> Self {
-        if self.conf_state.is_none() {
-            (self.members, self.conf_state) = (own.members, own.conf_state);
-        }
-        self
-    }
+    /// Raft's configuration.
+    pub(crate) conf_state: u32,
 }
 
 pub(crate) fn request(

@@ -422,7 +422,7 @@ impl State {
             .filter(|it| it.origin == Origin::Restored)
             .map(|it| Restored {
                 cluster_id,
-                revision: it.revision,
+                revision: Some(it.revision),
                 provenance: it.provenance,
             });
         match (history, restored) {

@@ -459,29 +459,9 @@ async fn exchange(core: &Core, peer: &Member, checks_quorum: bool) -> Result<Exc
     let timeout =
         core.config().election_timeout.max(MIN_TIMEOUT) + QUORUM_TIMEOUT * u32::from(checks_quorum);
     let theirs = client.call_member(peer, request, timeout).await;
-    let theirs = match theirs.map_err(|_| Relation::Doubtful)? {
-        Some(theirs) => theirs,
-        // Varve 0.2 reports only its log.
-        None if before.lineage.is_restored => {
-            let history = logs::history(client, cluster_id, peer, 0).await;
-            let history = history.map_err(|_| Relation::Doubtful)?;
-            let history = history.ok_or(Relation::Unknown)?;
-            let is_restored = history.origin == routes::Origin::Restored;
-            Summary {
-                id: peer.id,
-                lineage: Lineage {
-                    id: None,
-                    is_restored,
-                },
-                has_run: true,
-                applied: history.committed,
-                // Its list can be from before a restore by etcdctl 3.4.
-                started: started(history.members.iter().filter(|_| !is_restored)),
-                ..Summary::default()
-            }
-        }
-        None => return Err(Relation::Unknown),
-    };
+    let theirs = theirs
+        .map_err(|_| Relation::Doubtful)?
+        .ok_or(Relation::Unknown)?;
     let after = core
         .summary(checks_quorum)
         .await

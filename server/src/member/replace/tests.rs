@@ -22,7 +22,12 @@ fn cluster() -> Cluster {
 fn request(id: u64) -> RejoinRequest {
     RejoinRequest {
         peer_urls: vec![url(id)],
-        ..RejoinRequest::default()
+        had_log: false,
+        lost_id: None,
+        log_may_return: false,
+        aliases: Vec::new(),
+        max_learners: 1,
+        early: Early::NoData,
     }
 }
 

@@ -307,7 +307,7 @@ impl Repair<'_> {
     /// Removing a voter cannot be undone, so the files are known to be movable before the cluster is asked.
     fn rejoin(&self, case: &mut Case, peer: &Reached, network: &dyn Network) -> Outcome {
         case.log_begin();
-        let early = Some(case.early(self.token_hash()));
+        let early = case.early(self.token_hash());
         let found = &mut case.found;
         let (local, old_id) = (
             found.local,
@@ -326,7 +326,7 @@ impl Repair<'_> {
             lost_id: found
                 .member_id()
                 .or(old_id.filter(|_| local.finding == Finding::LostEntries)),
-            max_learners: Some(self.config.max_learners),
+            max_learners: self.config.max_learners,
             early,
             log_may_return: local.log != Log::Corrupt,
             aliases: peer

@@ -84,7 +84,9 @@ fn a_hung_base_and_a_pin_do_not_block_a_defragmentation() {
             let index = status.raft_applied_index;
             let pin = HttpRequest::new("POST", "/varve/state")
                 .header("x-etcd-cluster-id", &cluster_id)
-                .body(format!(r#"{{"index":{index},"hash_keys":false}}"#));
+                .body(format!(
+                    r#"{{"index":{index},"hash_keys":false,"is_paced":false}}"#
+                ));
             assert_eq!(
                 pin.send((server.address, PEER_PORT)).unwrap().text(),
                 r#""pinned""#

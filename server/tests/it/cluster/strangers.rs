@@ -135,11 +135,15 @@ fn nobody_else_gets_the_copy_or_the_place_of_a_running_stopped_or_starting_membe
     let [listed, elsewhere] = [2, other].map(|seat| group.seats[seat].peer_url());
     let mut both = [&listed, &elsewhere];
     both.sort();
-    for body in [
-        json!({ "peer_urls": [&elsewhere], "aliases": [&listed], "had_log": true }),
-        json!({ "peer_urls": both, "had_log": true }),
-        json!({ "peer_urls": [&listed], "had_log": true }),
+    for (peer_urls, aliases) in [
+        (vec![&elsewhere], vec![&listed]),
+        (both.to_vec(), vec![]),
+        (vec![&listed], vec![]),
     ] {
+        let body = json!({
+            "peer_urls": peer_urls, "aliases": aliases, "had_log": true, "log_may_return": false, "max_learners": 1,
+            "early": "NoData",
+        });
         let response = wait_for("the cluster to notice that the member is down", || {
             let text = post(&group, 0, "/varve/rejoin", &body).text();
             let is_early = ["still running", "no quorum", "too few"]

@@ -124,6 +124,7 @@ fn no_route_gives_a_key_a_value_or_a_user_to_a_caller_without_credentials() {
     let body = json!({
         "id": list[0]["id"], "commit": 5, "index": 5, "term": 2, "revision": 2, "hash_keys": true, "checks_quorum": true,
         "peer_urls": list[0]["peerURLs"], "had_log": true, "route": "/varve/snapshot", "ticket": "",
+        "is_paced": false, "log_may_return": false, "aliases": [], "max_learners": 1, "early": "NoData",
     });
     for route in listed("Peer routes") {
         let request = HttpRequest::new("POST", &route).body(body.to_string());
