@@ -409,7 +409,7 @@ impl Config {
     /// The error's advice, with the next command for this member.
     #[doc(hidden)]
     pub fn advise(&self, error: &varve_machine::StartError) -> Option<String> {
-        Some(error.next_step()?.for_member(&self.subject()))
+        Some(varve_state::StartAdvice::next_step(error)?.for_member(&self.subject()))
     }
 
     /// The same for programs: the codes of the advice and of its remedy, and that remedy's command or flag.

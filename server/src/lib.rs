@@ -7,7 +7,7 @@
 //! | [`ServerBuilder`], [`Server`] | Configure, start and stop members |
 //! | [`BoundServer`] | Reserve a member's ports before adding it to a cluster |
 //! | [`Config`], [`Url`] | The settings that a member runs with |
-//! | [`StartError`] | Why a member failed to start, or stopped |
+//! | [`StartError`], [`StartAdvice`] | Why a member failed to start or stopped, and what to do |
 //! | [`client`] | The client and the protobuf messages |
 //! | [`EngineKind`], [`backend`] | Select or implement a storage engine |
 //! | [`allow_mincore`] | Speed up cold reads, unless a system call filter forbids it |
@@ -66,6 +66,7 @@ pub use varve_backend as backend;
 /// The client that [`Server::client`] returns.
 pub use varve_client as client;
 pub use varve_machine::StartError;
+pub use varve_state::StartAdvice;
 pub use varve_vfs::allow_mincore;
 
 /// What the `varve` binary is built from, and the types of [`Config`]'s fields.

@@ -1,8 +1,5 @@
 //! Why a member cannot start, or cannot go on.
-use std::path::{Path, PathBuf};
-
-use varve_diagnosis::advice::{self, Advice};
-use varve_diagnosis::remedy::{Remedy, Subject};
+use std::path::PathBuf;
 
 use crate::engine_kind::EngineKind;
 
@@ -49,9 +46,8 @@ pub enum StartError {
     /// The data directory has another storage engine than the one asked for.
     #[error(
         "the database in {} uses the {present} engine, but --backend is {asked}: start with --backend {present}, \
-         or convert it first: {}",
-        path.display(),
-        StartError::conversion(path, *asked)
+         or convert it first: {conversion}",
+        path.display()
     )]
     OtherEngine {
         /// The directory.
@@ -60,6 +56,8 @@ pub enum StartError {
         present: EngineKind,
         /// The engine that was asked for.
         asked: EngineKind,
+        /// The command that converts the database.
+        conversion: String,
     },
     /// Database and log do not belong together.
     #[error("{}: {what}", path.display())]
@@ -99,15 +97,13 @@ pub enum StartError {
     Damaged(String),
     /// Automatic recovery has examined the data directory and left it as it is.
     #[error("{}{reason}", cause.as_ref().map_or_default(|cause| format!("{cause}; ")))]
-    #[non_exhaustive]
     Unrecovered {
         /// The failure that led to the examination.
         cause: Option<Box<StartError>>,
         /// Why the member cannot recover by itself.
         reason: String,
-        /// What an operator can do in this state.
-        advice: &'static str,
-        step: Advice,
+        /// The code of the advice for this state, as the log has it.
+        advice_code: &'static str,
     },
     /// Something else.
     #[error("{0}")]
@@ -115,40 +111,6 @@ pub enum StartError {
 }
 
 impl StartError {
-    pub fn unrecovered(cause: Option<Self>, reason: String, advice: Advice) -> Self {
-        Self::Unrecovered {
-            cause: cause.map(Box::new),
-            reason,
-            advice: advice.text,
-            step: advice,
-        }
-    }
-
-    /// The command that converts the database in `snap_dir`, which is `member/snap` in a data directory.
-    pub fn conversion(snap_dir: &Path, to: EngineKind) -> String {
-        Remedy::Convert.command(&Subject {
-            data_dir: snap_dir.ancestors().nth(2).unwrap_or(snap_dir).to_owned(),
-            engine: to.to_string(),
-            ..Subject::default()
-        })
-    }
-
-    /// What an operator can do about it, where starting again will not help.
-    pub fn advice(&self) -> Option<&'static str> {
-        self.next_step().map(|advice| advice.text)
-    }
-
-    /// The advice with its remedy.
-    pub fn next_step(&self) -> Option<Advice> {
-        if let Self::Unrecovered { step, .. } = self {
-            Some(*step)
-        } else if self.is_database_damage() {
-            Some(advice::DATABASE_DAMAGE)
-        } else {
-            self.is_log_damage().then_some(advice::LOG_DAMAGE)
-        }
-    }
-
     /// Whether the database is corrupt or missing.
     pub fn is_database_damage(&self) -> bool {
         match self {

@@ -23,6 +23,7 @@ pub mod refusal;
 pub mod repair_members;
 pub mod replay;
 pub mod side_file;
+mod start_advice;
 pub mod stored_log;
 pub mod stored_release;
 
@@ -33,3 +34,4 @@ pub use promotion::{PromoteOptions, Standby};
 pub use recovery::outcome::{Reached, Recovered, ReplayError};
 pub use recovery::rebuild::Rebuild;
 pub use recovery::{RestoreOptions, restore_archive, trial_restore};
+pub use start_advice::{StartAdvice, conversion_command};

@@ -11,6 +11,8 @@ use varve_machine::StartError;
 use varve_machine::apply::compat::Minor;
 use varve_raftnode::membership::{Cluster, Member, MembershipError};
 
+use crate::start_advice::{StartAdvice as _, conversion_command};
+
 /// What a start has found, and the flags that it must fit.
 #[derive(Debug)]
 pub enum Evidence<'a> {
@@ -174,7 +176,7 @@ impl Engines<'_> {
                 Some(_) => {
                     "open it with a program that registers this engine through ServerBuilder::custom_engine".to_owned()
                 }
-                None => format!("to use a custom engine, first run: {}", StartError::conversion(self.dir, EngineKind::Btree)),
+                None => format!("to use a custom engine, first run: {}", conversion_command(self.dir, EngineKind::Btree)),
             };
             let engine = varve_syntax::escape(custom.as_deref().unwrap_or("lsm"));
             let what = format!("the database uses the {engine} engine; {advice}");
@@ -183,6 +185,7 @@ impl Engines<'_> {
         Err(
             match (self.asked.filter(|asked| *asked != kind), self.custom) {
                 (Some(asked), None) => StartError::OtherEngine {
+                    conversion: conversion_command(&path, asked),
                     path,
                     present: kind,
                     asked,

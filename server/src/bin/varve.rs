@@ -12,6 +12,7 @@ use std::time::Instant;
 
 use tracing::field::Empty;
 use varve_server::Config;
+use varve_server::StartAdvice as _;
 use varve_server::advanced::{
     ConfigError, Environment, FATAL, LogFormat, LogLevel, Parsed, Run, Warning,
 };

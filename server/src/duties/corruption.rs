@@ -17,6 +17,7 @@ use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
 use varve_raftnode::membership::Member;
 use varve_rpc::Status;
+use varve_state::StartAdvice as _;
 
 use crate::member::core::Core;
 use crate::member::reports::spawn_cancellable;

@@ -22,6 +22,7 @@ use varve_diagnosis::advice;
 use varve_machine::StartError;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
+use varve_state::StartAdvice as _;
 use varve_state::evidence::{LogScan, Overlap};
 use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};

@@ -13,6 +13,7 @@ use varve_machine::apply::waiters::Waiters;
 use varve_proto::rpc::RpcError;
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{DiskState, Mitigation, Observer, SnapshotWrite, WalWrite};
+use varve_state::StartAdvice as _;
 
 use crate::config::Automation;
 use crate::member::digest::Pins;

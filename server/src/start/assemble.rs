@@ -14,6 +14,7 @@ use varve_machine::auth::TokenProvider;
 use varve_machine::{Seeded, StartError};
 use varve_mvcc::store::{Store, StoreOptions};
 use varve_raftnode::{Bootstrapped, Node, NodeConfig, RequestIds, StateMachine};
+use varve_state::StartAdvice as _;
 use varve_state::database::Database;
 
 use super::bootstrap::{self, Opening};

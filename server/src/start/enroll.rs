@@ -12,6 +12,7 @@ use varve_diagnosis::advice;
 use varve_machine::StartError;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_rpc::RpcError;
+use varve_state::StartAdvice as _;
 
 use self::roster::{Roster, Setback, with_peers};
 use self::step::{Step, Traces, next_step};

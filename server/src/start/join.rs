@@ -12,6 +12,7 @@ use varve_diagnosis::advice;
 use varve_machine::StartError;
 use varve_machine::apply::compat::minor;
 use varve_raftnode::membership::{Cluster, Member, cluster_id};
+use varve_state::StartAdvice as _;
 use varve_state::refusal::{Evidence, decide};
 
 use crate::config::{CompatVersion, Config, Scheme, Url};

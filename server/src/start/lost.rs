@@ -7,6 +7,7 @@ use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer
 use varve_diagnosis::advice;
 use varve_diagnosis::remedy::REVISION_BUMP;
 use varve_machine::StartError;
+use varve_state::StartAdvice as _;
 use varve_state::database::Database;
 use varve_state::evidence::Files;
 use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};

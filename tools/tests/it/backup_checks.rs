@@ -441,7 +441,8 @@ fn stale_record_of_a_join_names_its_remedy() {
         error.to_string().contains(journal.to_str().unwrap()),
         "{error}"
     );
-    assert!(error.advice().unwrap().contains("delete that file"));
+    let advice = varve_server::StartAdvice::advice(&error);
+    assert!(advice.unwrap().contains("delete that file"));
     fs::remove_file(journal).unwrap();
     start().unwrap().shutdown().unwrap();
 }

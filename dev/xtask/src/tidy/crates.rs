@@ -56,7 +56,6 @@ const EDGES: [(&str, Option<&[&str]>); 39] = [
             "archive",
             "backend",
             "backend-lsm",
-            "diagnosis",
             "mvcc",
             "proto",
             "raftnode",

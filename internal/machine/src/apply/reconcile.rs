@@ -24,7 +24,6 @@
 //! differs from its list after a change.
 use std::collections::{BTreeMap, BTreeSet};
 
-use varve_diagnosis::advice;
 use varve_proto::raftpb::{ConfChange, ConfState, Entry, SnapshotMetadata};
 use varve_raftnode::membership::{Attributes, Cluster, Member, MembershipChange};
 use varve_v2store::Store as V2Store;
@@ -279,13 +278,12 @@ impl Records {
             .collect()
     }
 
-    pub fn mismatch(&self) -> StartError {
-        let reason = format!(
+    pub fn mismatch(&self) -> String {
+        format!(
             "the Raft configuration has {}, but the database lists {}",
             describe(&conf_state(&self.logged)),
             describe(&conf_state(&self.rows.cluster))
-        );
-        StartError::unrecovered(None, reason, advice::MEMBER_LISTS_DIFFER)
+        )
     }
 
     /// The member list with the configuration `chosen`.

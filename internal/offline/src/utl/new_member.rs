@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context as _, Error, Result};
 use clap::Args;
 use serde_json::json;
-use varve_machine::{EngineKind, StartError};
+use varve_machine::EngineKind;
 use varve_settings::flags::Flags;
 use varve_settings::identity::{self, DEFAULT_INITIAL_CLUSTER};
 use varve_settings::sources::{self, Request};
@@ -289,7 +289,7 @@ impl Destination {
             )
             .and_then(|database| database.convert(engine, &mut |_| ()))
             .with_context(|| {
-                let command = StartError::conversion(&snap, engine);
+                let command = varve_state::conversion_command(&snap, engine);
                 format!("failed to convert the restored database (to retry, run `{command}`)")
             })?;
         }

@@ -26,6 +26,7 @@ use varve_v2store::Store as V2Store;
 use crate::database::{Database, consistent_index};
 use crate::evidence::{Files, Pairing, applied_term};
 use crate::layout::{DataDir, unusable};
+use crate::start_advice::StartAdvice as _;
 use crate::stored_log::{is_conf_change, membership_records, open_wal, v2_store};
 use crate::stored_release::{StoredRelease, release_for};
 
@@ -192,7 +193,9 @@ impl Plan {
         let conf_state = if policy.is_forced {
             records.resolve_for_new_cluster()
         } else {
-            records.resolve().ok_or_else(|| records.mismatch())?
+            records.resolve().ok_or_else(|| {
+                StartError::unrecovered(None, records.mismatch(), advice::MEMBER_LISTS_DIFFER)
+            })?
         };
         let cluster = records.members(&conf_state);
         self.release.check(compat, &cluster)?;

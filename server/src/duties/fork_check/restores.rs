@@ -18,6 +18,7 @@ use varve_machine::StartError;
 use varve_proto::raftpb::Message;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::Member;
+use varve_state::StartAdvice as _;
 use varve_state::evidence::{Depth, LogScan, Overlap};
 use varve_state::log_check::Lineage;
 use varve_wal::outline::FIRST_TERM;

@@ -8,6 +8,7 @@ use varve_proto::etcdserverpb::{
 use varve_proto::prost::Message;
 use varve_raftnode::membership::{Cluster, Member};
 use varve_rpc::Method;
+use varve_state::StartAdvice as _;
 
 use crate::config::{Config, EngineKind, InitialCluster, Url};
 use crate::member::remote;

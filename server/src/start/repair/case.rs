@@ -3,6 +3,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use varve_machine::StartError;
+use varve_state::StartAdvice as _;
 use varve_state::directory::decision::{Archived, Flags, Progress, Seen, Source};
 use varve_state::directory::repair::{DiskError, Failure};
 use varve_state::disaster::Provenance;

@@ -2,6 +2,7 @@
 use std::time::Duration;
 
 use varve_machine::StartError;
+use varve_state::StartAdvice as _;
 use varve_state::directory::decision::{
     Circumstances, Evidence, Listing, Match, Peer, Plan, Reason, Source, decide, explain,
 };

@@ -7,6 +7,7 @@ use varve_diagnosis::advice;
 use varve_machine::StartError;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, Member};
+use varve_state::StartAdvice as _;
 use varve_state::evidence::{Damage, Depth, Journal, Owner, Repaired, identify};
 
 use super::Repair;

@@ -8,6 +8,7 @@ mod quorum;
 use std::collections::BTreeSet;
 
 use varve_machine::StartError;
+use varve_state::StartAdvice as _;
 use varve_state::evidence::{Examination, Objection, StoredState};
 use varve_state::layout::unusable;
 use varve_state::side_file::SideFile;

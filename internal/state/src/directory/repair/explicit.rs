@@ -15,6 +15,7 @@ use crate::evidence::{
     StoredState, snapshot_files,
 };
 use crate::read_only::ReadOnlyFs;
+use crate::start_advice::StartAdvice as _;
 
 /// Where the member's data should come from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
