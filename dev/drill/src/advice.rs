@@ -1,11 +1,9 @@
 //! Interprets a server's exit, and the steps that its last log record recommends to an operator.
 
 mod logged;
-mod prose;
 
 use std::fmt;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::PathBuf;
 use std::process::ExitStatus;
 
 use serde_json::Value;
@@ -36,7 +34,7 @@ impl Message {
         let advice = record["advice"].as_str();
         let text = advice.map_or_else(|| cause.to_owned(), |advice| format!("{cause}. {advice}"));
         Self {
-            advice: Advice::logged(record).unwrap_or_else(|| Advice::parse(&text)),
+            advice: Advice::logged(record).unwrap_or_default(),
             text,
         }
     }
@@ -111,14 +109,13 @@ pub(crate) fn stop_symptom(status: ExitStatus, log: &str) -> Option<Symptom> {
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Advice {
-    /// Paths from "move PATH aside".
-    pub(crate) move_aside: Vec<PathBuf>,
     /// The message recommends replacing the member.
     pub(crate) replace: bool,
     /// The message recommends starting without data under the same ID.
     pub(crate) start_empty: bool,
     /// The message recommends stopping the cluster that a new one replaces.
     pub(crate) stop_old: bool,
+    /// etcd's guide ends with `--force-new-cluster`.
     pub(crate) force: bool,
     /// The message says how to create a cluster without its missing members.
     pub(crate) bootstrap: bool,
@@ -133,14 +130,12 @@ pub(crate) struct Advice {
     /// The runbook ends with the restore of a backup.
     pub(crate) backup: bool,
     pub(crate) salvage: bool,
-    /// The message recommends `varveutl repair`, which is not among the `commands`.
+    /// The message recommends `varveutl repair`.
     pub(crate) repair: bool,
-    /// The first of several timelines, from which the operator has to choose the `NAME` in a command.
-    pub(crate) timeline: Option<String>,
     /// The shell command that prints a plan of `varve recover`.
     pub(crate) recover: Option<String>,
-    /// Complete `varveutl` commands. A runbook's has the placeholder `DATA_DIR`.
-    pub(crate) commands: Vec<Vec<String>>,
+    /// The words of the `varveutl repair-members` command.
+    pub(crate) repair_members: Option<Vec<String>>,
 }
 
 #[cfg(test)]

@@ -77,10 +77,7 @@ impl Advice {
             repair: matches!(remedy, "Repair" | "RebuildFromWal"),
             move_command: command_of("MoveAside"),
             recover: command_of("Recover"),
-            commands: command_of("RepairMembers")
-                .and_then(|it| shlex::split(&it))
-                .into_iter()
-                .collect(),
+            repair_members: command_of("RepairMembers").and_then(|it| shlex::split(&it)),
             replace: is_in(&[REPLACE, ONLY_REPLACE]),
             start_empty: is_in(&[START_EMPTY]),
             stop_old: code == "OTHER_TOKEN",
@@ -121,18 +118,30 @@ mod tests {
     fn each_code_leads_to_the_steps_in_its_text() {
         for advice in ALL {
             let logged = Advice::logged(&json!({"advice-code": advice.code})).unwrap();
-            let told = Advice::parse(advice.text);
-            let steps = |it: &Advice| {
-                [
-                    it.replace,
-                    it.start_empty,
-                    it.stop_old,
-                    it.bootstrap,
-                    it.backup,
-                ]
-            };
-            assert_eq!(steps(&logged), steps(&told), "{}", advice.code);
-            assert_eq!(logged.starts_over, told.force, "{}", advice.code);
+            let says = |words: &str| advice.text.contains(words);
+            let names = |runbook| says(&format!("See '{runbook}'"));
+            let replaces = names("Replace a failed member");
+            let starts_over =
+                replaces || names("Recover a cluster") || names("Members have different data");
+            let restores = names("Database corruption") || says("repeat the restore");
+            for (step, is_taken, is_told) in [
+                (
+                    "replace",
+                    logged.replace,
+                    replaces || says("start it with --join"),
+                ),
+                ("start empty", logged.start_empty, says("start it empty")),
+                ("stop", logged.stop_old, says("stop the old members")),
+                (
+                    "bootstrap",
+                    logged.bootstrap,
+                    says("once with --auto-rejoin=false"),
+                ),
+                ("start over", logged.starts_over, starts_over),
+                ("restore", logged.backup, starts_over || restores),
+            ] {
+                assert_eq!(is_taken, is_told, "{}: {step}", advice.code);
+            }
         }
         for code in [
             REPLACE,

@@ -235,7 +235,7 @@ impl World {
     }
 
     /// Without an intact quorum, a cluster that stays down is a finding in a listed case. The operator may repair
-    /// members, move files aside or confirm a new cluster first.
+    /// members or confirm a new cluster first.
     fn expect_any_service(&mut self, voters: &[Name]) -> Result<()> {
         let serving = self.await_outcomes(voters, SHORT_DEADLINE)?;
         if self.has_failed() {
@@ -244,14 +244,13 @@ impl World {
         if !serving.is_empty() {
             return self.expect_full_service(&serving, voters);
         }
-        let mut has_moved = false;
+        let mut has_acted = false;
         for &name in voters {
             let advice = self.advice(name);
-            has_moved |= self.repair(name, &advice)? == Repair::Applied
-                || self.move_aside(name, &advice.move_aside)?
+            has_acted |= self.repair(name, &advice)? == Repair::Applied
                 || self.confirm_bootstrap(name, &advice)?;
         }
-        if has_moved && !self.await_outcomes(voters, DEADLINE)?.is_empty() || self.has_failed() {
+        if has_acted && !self.await_outcomes(voters, DEADLINE)?.is_empty() || self.has_failed() {
             return Ok(());
         }
         let is_torn = |name: &Name| self.members[name].contents.harm.database_torn;

@@ -1,7 +1,5 @@
 //! Follows the advice of a member that does not serve, and checks that it works: part of check 5.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Instant;
 
@@ -11,7 +9,6 @@ use super::observe::PROBE;
 use super::offline::Repair;
 use super::{DEADLINE, SHORT_DEADLINE, STARTS, Skip, World, require};
 use crate::advice::Advice;
-use crate::files;
 use crate::finding::{Case, Symptom};
 use crate::member::{Contents, Harms, Member, Program};
 use crate::model::Extent;
@@ -155,13 +152,6 @@ impl World {
                 ..advice.clone()
             },
         };
-        let is_only_step = !advice.replace && !advice.force && advice.commands.is_empty();
-        if is_only_step
-            && self.move_aside(name, &advice.move_aside)?
-            && !self.await_outcomes(&[name], SHORT_DEADLINE)?.is_empty()
-        {
-            return Ok(Some((format!("moved files of {name} aside"), name)));
-        }
         if advice.replace && !self.settle(&peers)?.is_empty() {
             if advice.rejoin {
                 self.member(name).config.auto_rejoin = true;
@@ -209,21 +199,13 @@ impl World {
         }
         if let Some((source, command)) = self.recovery(name, &peers, advice)
             // Nothing excuses a failure on an intact database.
-            && (self.run_recover(source, &peers, &command, advice)? || self.has_database(source))
+            && (self.run_recover(source, &peers, &command)? || self.has_database(source))
         {
             return Ok(Some((format!("ran varve recover on {source}"), source)));
         }
-        // Where a backup is the alternative, the commands are for a member whose database is intact.
-        let source = if advice.backup {
-            peers.iter().copied().find(|peer| self.has_database(*peer))
-        } else {
-            Some(name)
-        };
-        let ran = source.map(|source| ("ran the commands in that message".to_owned(), source));
-        if let Some(source) = source.filter(|_| !advice.commands.is_empty())
-            && self.run_commands(source, &peers, advice)?
-        {
-            return Ok(ran);
+        if let Some(words) = &advice.repair_members {
+            self.repair_members(name, &peers, words)?;
+            return Ok(Some(("ran the command in that message".to_owned(), name)));
         }
         let cluster = self.cluster_of(name)?;
         if advice.backup {
@@ -235,10 +217,6 @@ impl World {
         } = self.members[&name].contents;
         let is_corrupt = harm.database || harm.database_lost || !established;
         require(!(advice.salvage && is_corrupt), "only a salvage is left")?;
-        if !advice.commands.is_empty() {
-            self.launch_all(&peers)?;
-            return Ok(ran);
-        }
         Ok(None)
     }
 
@@ -318,13 +296,7 @@ impl World {
 
     /// Runs the printed `command`, and then the last line of its plan. Returns whether that created a cluster, of which
     /// the member is the only one, because the drill gives up the others.
-    fn run_recover(
-        &mut self,
-        name: Name,
-        peers: &[Name],
-        command: &str,
-        advice: &Advice,
-    ) -> Result<bool> {
+    fn run_recover(&mut self, name: Name, peers: &[Name], command: &str) -> Result<bool> {
         const CHOICES: [&str; 4] = [
             "To go without it, pass ",
             "To choose, pass ",
@@ -358,11 +330,7 @@ impl World {
             self.log(format_args!("   {result:?}"));
             result
         };
-        let mut choice = advice
-            .timeline
-            .as_ref()
-            .map(|timeline| format!("--timeline {timeline}"));
-        let mut result = recover(choice.as_deref().unwrap_or_default());
+        let (mut choice, mut result) = (None, recover(""));
         if let Err(error) = &result
             && let Some((_, offered)) = CHOICES.iter().find_map(|lead| error.split_once(lead))
         {
@@ -392,68 +360,14 @@ impl World {
         Ok(true)
     }
 
-    fn expand(&self, name: Name, word: &str) -> String {
-        let disk = &self.members[&name].disk;
-        word.replace("DATA_DIR", &disk.data.to_string_lossy())
-    }
-
-    /// Moves files aside and restarts the member. Returns false if the advice does not apply.
-    pub(super) fn move_aside(&mut self, name: Name, paths: &[PathBuf]) -> Result<bool> {
-        let Member { contents, disk, .. } = &self.members[&name];
-        let expand = |path: &PathBuf| PathBuf::from(self.expand(name, &path.to_string_lossy()));
-        let paths: Vec<_> = paths.iter().map(expand).collect();
-        // If the WAL is incomplete too, the operator would be the one who discards writes.
-        let is_lossy = contents.harm.log && (contents.harm.database || contents.harm.database_lost);
-        if paths.is_empty() || is_lossy || !paths.iter().all(|path| path.starts_with(&disk.root)) {
-            return Ok(false);
-        }
-        self.log(format_args!("   moving aside: {paths:?}"));
-        self.stop(name)?;
-        self.take_over_disk(name)?;
-        paths.iter().try_for_each(|path| files::delete(path))?;
-        self.launch(name)?;
-        Ok(true)
-    }
-
-    /// Runs offline commands. Returns whether one of them restored a directory, on which the member then starts as a
-    /// cluster of one.
-    fn run_commands(&mut self, name: Name, peers: &[Name], advice: &Advice) -> Result<bool> {
+    /// Runs `varveutl repair-members` while the cluster is down.
+    fn repair_members(&mut self, name: Name, peers: &[Name], words: &[String]) -> Result<()> {
         self.stop_all(peers, Shutdown::Kill)?;
         self.take_over_disk(name)?;
-        let configured = std::mem::take(&mut self.member(name).config.peers);
-        let (staged, work) = (self.scratch("restored"), self.scratch("advice"));
-        fs::create_dir(&work)?;
-        for words in &advice.commands {
-            let mut command = Command::new(self.programs.server.utl());
-            let arguments = words[1..].iter().map(|word| match &advice.timeline {
-                Some(timeline) if word == "NAME" => timeline.clone(),
-                _ => self.expand(name, word),
-            });
-            command.current_dir(&work).args(arguments);
-            if words.iter().any(|word| word == "restore") {
-                command = redirect_restore(&command, &staged, &self.identity_flags(name));
-            }
-            // Advice covers several situations, and salvage reports a partial result with its exit code.
-            self.log(format_args!(
-                "   {:?}",
-                run(&mut command).map_err(|error| error.to_string())
-            ));
-            if staged.join("member/wal").exists() {
-                break;
-            }
-        }
-        if !staged.join("member/wal").exists() {
-            self.member(name).config.peers = configured;
-            return Ok(false);
-        }
-        // A history that never served has archived nothing, so the timeline in the advice is an earlier one's.
-        let mut words = advice.commands.iter().flatten();
-        let is_foreign = words.any(|word| word == "--timeline")
-            && !self.history(self.members[&name].history()).has_own_writes();
-        self.begin_restored_history(name, peers, advice.timeline.is_some() || is_foreign);
-        self.install_restored(name, &staged)?;
-        self.launch(name)?;
-        Ok(true)
+        let result = run(Command::new(self.programs.server.utl()).args(&words[1..]));
+        let result = result.map_err(|error| error.to_string());
+        self.log(format_args!("   {result:?}"));
+        self.launch_all(peers)
     }
 
     /// Records that the member's own data has become a cluster of one.
@@ -485,31 +399,4 @@ impl World {
         (member.config.joins, member.config.force, member.forcing) = (false, false, None);
         self.history(history).diverged |= is_unknown;
     }
-}
-
-/// Replaces the target and the identity in a restore command, where advice has placeholders or omits them.
-/// The engine is left out, because the drill converts the database once it is installed.
-fn redirect_restore(command: &Command, target: &Path, identity: &[String]) -> Command {
-    let mut redirected = Command::new(command.get_program());
-    redirected.current_dir(command.get_current_dir().unwrap_or(target));
-    let mut arguments = command.get_args();
-    while let Some(argument) = arguments.next() {
-        let text = argument.to_string_lossy();
-        if ![
-            "--data-dir",
-            "--wal-dir",
-            "--name",
-            "--initial-",
-            "--backend",
-        ]
-        .iter()
-        .any(|flag| text.starts_with(flag))
-        {
-            redirected.arg(argument);
-        } else if !text.contains('=') {
-            arguments.next();
-        }
-    }
-    redirected.arg("--data-dir").arg(target).args(identity);
-    redirected
 }
