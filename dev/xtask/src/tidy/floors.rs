@@ -21,7 +21,6 @@ const ROOMS: [&str; 20] = [
     "admission",
     "peers",
     "observe",
-    "rpc",
     "config",
     "notify",
     "runtime",
