@@ -16,7 +16,6 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 
 use parking_lot::Mutex;
-use varve_backend::Stamp;
 use varve_backend::{Backend, BackendOptions, Engine, Export};
 
 use crate::background;

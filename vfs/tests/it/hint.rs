@@ -1,5 +1,5 @@
 //! Hints: given back as they were kept, or not at all.
-use varve_vfs::{CrashRule, Fault, Fs, HintFile, OpenOptions, SimFs};
+use varve_vfs::{CrashRule, Fs, HintFile, OpenOptions, SimFs};
 
 const PATH: &str = "/hint";
 
