@@ -1,5 +1,6 @@
 //! What was asked since the server's start, how long it took, and which requests were slow.
 use std::cmp::Reverse;
+use std::time::Duration;
 
 use askama::Template;
 use http::StatusCode;

@@ -62,7 +62,7 @@ fn count_voters(members: &[Examined<'_>]) -> (usize, usize, usize) {
 /// The distinct leader IDs that the members report. 0 means no leader.
 ///
 /// Learners count only if no voter responds, because one that is cut off says nothing about the cluster.
-fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
+pub(super) fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
     let has_voter = members
         .iter()
         .any(|it| !it.member.is_learner && it.status.is_ok());
@@ -279,7 +279,7 @@ fn leader(members: &[Examined<'_>]) -> Option<Finding> {
         .step("Make sure a quorum of members is running and can connect through their peer URLs."),
         [leader] => {
             let led = members.iter().find(|it| it.member.id == leader);
-            let name = led.map_or_else(|| format!("{leader:x}"), |it| it.name());
+            let name = led.map_or_else(|| format!("{leader:x}"), Examined::name);
             if led.is_some_and(Examined::is_down) {
                 Finding::bad(
                     format!("The leader, member {name}, is unreachable"),

@@ -259,7 +259,7 @@ fn an_alarm_comes_before_notes_and_can_be_disarmed() {
 
 #[test]
 fn quorum_loss_comes_first_and_no_step_needs_quorum() {
-    for (failed, first) in [
+    for (lost, first) in [
         (2, "Quorum lost: 2 of 3 voting members unreachable"),
         (1, "The cluster has no leader"),
     ] {
@@ -270,7 +270,7 @@ fn quorum_loss_comes_first_and_no_step_needs_quorum() {
         }
         answers[0].metrics = Some(Metrics::parse("varve_quota_reserve_active 1"));
         answers[2].member.client_urls.clear();
-        for answer in &mut answers[3 - failed..] {
+        for answer in &mut answers[3 - lost..] {
             answer.status = failed(Cause::Refused);
         }
         let alarms = [AlarmType::Nospace, AlarmType::Corrupt, AlarmType::None].map(alarm);
@@ -442,10 +442,10 @@ fn a_survivor_is_not_advised_to_restore_a_backup() {
 
 #[test]
 fn a_standby_is_promoted_and_never_forced() {
-    for failed in [&[0][..], &[0, 1], &[0, 1, 2]] {
+    for lost in [&[0][..], &[0, 1], &[0, 1, 2]] {
         let mut answers = three();
         answers[2].member.is_learner = true;
-        for at in failed {
+        for at in lost {
             answers[*at].status = failed(Cause::Refused);
         }
         let steps = found(&answers, &[])[0].steps.join(" ");
