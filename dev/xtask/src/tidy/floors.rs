@@ -5,7 +5,7 @@ use super::Breach;
 const ROOT: &str = "server/src/";
 
 /// The modules of `server/src`, from the top layer down. Each may use those after it.
-const ROOMS: [&str; 20] = [
+const ROOMS: [&str; 19] = [
     "commands",
     "run",
     "v2_proxy",
