@@ -14,7 +14,7 @@ use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{ConfChange, ConfChangeType, Entry, EntryType, HardState};
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
-use varve_wal::outline::{Added, FIRST_TERM, Outline};
+use varve_wal::outline::{Added, Outline};
 
 /// How much of a WAL to read and keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -29,7 +29,7 @@ use super::screen::Screen;
 use crate::duties::logs;
 use crate::member::core::Core;
 use crate::member::summary::started;
-use crate::peers::routes::{self, Summary, SummaryRequest};
+use crate::peers::routes::{self, SummaryRequest};
 use crate::runtime::spawn_blocking;
 use crate::seeded::RecoveryBug;
 

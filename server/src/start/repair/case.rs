@@ -8,9 +8,9 @@ use varve_state::directory::decision::{Archived, Flags, Progress, Seen, Source};
 use varve_state::directory::repair::{DiskError, Failure};
 use varve_state::disaster::Provenance;
 use varve_state::evidence::{
-    Damage, Db, Depth, Examination, FIRST_TERM, Finding, Log, Origin, Restore, StoredState,
-    identify,
+    Damage, Db, Depth, Examination, Finding, Log, Origin, Restore, StoredState, identify,
 };
+use varve_wal::outline::FIRST_TERM;
 
 use super::Repair;
 use crate::peers::routes::{Early, Starting};
