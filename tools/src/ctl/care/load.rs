@@ -238,7 +238,6 @@ mod tests {
         MemberReport {
             member: String::new(),
             endpoint: String::new(),
-            id: None,
             report: serde_json::from_value(report).unwrap(),
         }
     }
