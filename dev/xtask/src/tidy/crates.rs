@@ -188,7 +188,10 @@ const FEW: [(&str, &[&str]); 5] = [
     ("raft", &["bytes"]),
     ("syntax", &["icu_properties"]),
     ("proto", &["base64", "bytes", "prost"]),
-    ("v2store", &["chrono", "memchr", "thiserror"]),
+    (
+        "v2store",
+        &["chrono", "memchr", "percent-encoding", "thiserror"],
+    ),
     ("wire", &["bytes"]),
 ];
 
