@@ -12,7 +12,6 @@ use super::argv::{self, Typed, reason};
 use super::environment::{Environment, require_utf8};
 use super::error::ConfigError;
 use super::flags::{Flags, declaration};
-use super::protections::requests;
 use super::warning::Warning;
 use super::{known, variables};
 use settings::Setting;
@@ -37,18 +36,13 @@ pub(super) fn named(
     path.transpose()
 }
 
-/// Reads the file at `path`.
-pub(super) fn load(
-    path: &str,
-    typed: &Typed,
-    environment: &Environment,
-) -> Result<(Flags, Vec<Warning>), ConfigError> {
+/// Reads the text of the file at `path`.
+pub(super) fn read(path: &str) -> Result<String, ConfigError> {
     let unreadable = |e: &dyn std::fmt::Display| {
         ConfigError::Invalid(format!("failed to read the configuration file {path}: {e}"))
     };
     let text = std::fs::read(path).map_err(|e| unreadable(&e))?;
-    let text = decode(&text).map_err(|e| unreadable(&e))?;
-    configure(path, &text, typed, environment)
+    decode(&text).map_err(|e| unreadable(&e))
 }
 
 /// Whether a key's value stands for the default. `keeps` is set for a flag that ignores an empty value.
@@ -67,7 +61,7 @@ fn decode(bytes: &[u8]) -> Result<String, String> {
 }
 
 /// A member from the text of a file.
-fn configure(
+pub(super) fn configure(
     path: &str,
     text: &str,
     typed: &Typed,
@@ -141,14 +135,6 @@ fn configure(
     let overrides = typed.given.iter().filter(|flag| applies_with_file(flag));
     flags.overrides = overrides.cloned().collect();
     flags.unsupported = unsupported;
-    flags.requests = requests::of_keys(&settings::all_keys(text));
-    flags.requests.extend(requests::of_flags(&typed.args));
-    flags
-        .requests
-        .extend(requests::of_variables(&environment.variables));
-    flags
-        .requests
-        .retain(|request| !request.is_set_by(flags.overrides.iter()));
     for (flag, value) in without_flag {
         flags.set(flag, &value).map_err(wrong)?;
     }

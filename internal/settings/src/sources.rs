@@ -34,7 +34,13 @@ pub fn read(args: &[String], environment: &Environment) -> Result<Request, Confi
         return Ok(Request::Version(flags.compat_version.unwrap_or_default()));
     }
     if let Some(path) = file::named(&flags, environment)? {
-        let (flags, warnings) = file::load(&path, &typed, environment)?;
+        let text = file::read(&path)?;
+        let (mut flags, warnings) = file::configure(&path, &text, &typed, environment)?;
+        let mut asked = requests::of_keys(&file::settings::all_keys(&text));
+        asked.extend(requests::of_flags(&typed.args));
+        asked.extend(requests::of_variables(&environment.variables));
+        asked.retain(|request| !request.is_set_by(flags.overrides.iter()));
+        flags.requests = asked;
         return Ok(Request::Run(Box::new(flags), warnings));
     }
     let (mut all, inherited) = variables::read(&environment.variables, &mut typed)?;
