@@ -11,6 +11,7 @@
 
 mod admit;
 mod auth;
+mod before_auth;
 mod blocking;
 mod call;
 mod client_versions;
@@ -109,6 +110,7 @@ impl Api {
         if outvoted::forbids(&self.core, ctx.method) {
             return Err(outvoted::refusal(ctx));
         }
+        before_auth::check(&self.core, ctx.method)?;
         self.count(ctx)?;
         if ctx.requires_leader() && leader::is_missing(&self.core) {
             return Err(RpcError::NoLeader.into());

@@ -153,6 +153,8 @@ pub struct Config {
     pub auto_repair: bool,
     /// Whether a member that lost its WAL rejoins with a new ID.
     pub auto_rejoin: bool,
+    /// Whether this member serves no keys until authentication is enabled.
+    pub require_auth: bool,
     /// Whether this member serves like a follower while it is a learner.
     pub serve_as_learner: bool,
     /// The healthy voter with the highest priority leads. 0 marks an arbiter.

@@ -11,12 +11,15 @@ pub mod requests;
 mod values;
 mod words;
 
+use std::path::Path;
+
 use varve_syntax::parse_bool;
 
 use crate::argv::variable_of;
 use crate::declare::Declaration;
 use crate::error::ConfigError;
 pub use crate::error::refusal;
+use crate::file::settings::all_keys;
 use crate::flags::{Flags, declaration};
 pub use crate::request::{Protection, Side};
 use crate::request::{Request, Source, Subject, has_tls_url};
@@ -30,39 +33,56 @@ pub fn check(flags: &Flags) -> Result<(), ConfigError> {
     dropped.map_or(Ok(()), |request| Err(explain(request, flags)))
 }
 
-/// A variable that asks a command without variables for a protection.
-#[derive(Debug)]
-pub struct Ignored {
-    pub variable: String,
-    pub protection: Protection,
-    /// Whether only the words of its name or the contents of its value say so.
-    pub is_inferred: bool,
+/// Whether the member serves no keys until authentication is enabled. Any name that asks for it implies the flag.
+pub fn requires_auth(flags: &Flags) -> bool {
+    let asks =
+        |request: &Request| matches!(request.subject, Subject::Implied(Protection::Passwords));
+    flags
+        .require_auth
+        .unwrap_or_else(|| flags.requests.iter().any(asks))
 }
 
-/// The protections that `variables` ask for, and that `flags` do not provide.
-pub fn ignored(variables: &[(String, String)], flags: &Flags) -> Vec<Ignored> {
-    let ignored = |request: Request| {
+/// For a command that reads no variables: each protection that one asks for and `flags` lack, with that variable.
+///
+/// A script's own variable may name one of the files in `other_files`, which the command uses for another purpose.
+pub fn ignored(
+    variables: &[(String, String)],
+    flags: &Flags,
+    other_files: &[&str],
+) -> Vec<(String, Protection)> {
+    let lacking = |request: &Request| {
         let value = request.value.as_str();
+        let is_other = other_files
+            .iter()
+            .any(|file| values::is_or_contains(value, file));
         let protection = match request.subject {
             Subject::Setting("listen-client-urls") if has_tls_url(value) => {
                 Protection::Tls(Side::Clients)
             }
             Subject::Setting("certs-dir") => Protection::Authentication(Side::Clients),
             Subject::Setting("tls-min-version") if value.ends_with('3') => Protection::Tls13,
+            Subject::Implied(_) | Subject::Contents(_) if is_other => return None,
             Subject::Contents(_) if values::is_used(flags, value) => return None,
             subject => subject.protection()?,
         };
-        let Source::Variable(variable) = request.source else {
-            return None;
-        };
-        (!protection.is_in_effect(flags)).then_some(Ignored {
-            variable,
-            protection,
-            is_inferred: matches!(request.subject, Subject::Implied(_) | Subject::Contents(_)),
-        })
+        (!protection.is_in_effect(flags)).then_some(protection)
     };
-    let requests = requests::of_variables(variables).into_iter();
-    requests.filter_map(ignored).collect()
+    let mut ignored = Vec::new();
+    for request in requests::of_variables(variables) {
+        let Source::Variable(variable) = request.source.clone() else {
+            continue;
+        };
+        let requests = match request.subject {
+            Subject::Setting("config-file") | Subject::Contents(Protection::ConfigFile) => {
+                let text = contents::read(request.value.as_str().as_ref()).unwrap_or_default();
+                requests::of_keys(&all_keys(&text))
+            }
+            _ => vec![request],
+        };
+        let protections = requests.iter().filter_map(lacking);
+        ignored.extend(protections.map(|protection| (variable.clone(), protection)));
+    }
+    ignored
 }
 
 /// Any error about a missing file would print the key.
@@ -108,21 +128,24 @@ impl Flags {
 }
 
 fn is_in_effect(request: &Request, flags: &Flags) -> bool {
-    let is_variable = matches!(request.source, Source::Variable(_));
+    let value = request.value.as_str().trim();
     match request.subject {
         Subject::Blank(_) | Subject::Unknown => false,
         Subject::Setting(name) => has_setting(flags, name, request),
         // Scripts have similar names for other copies of the same files.
         Subject::Misspelled(name) => match Protection::of_setting(name) {
             Some(protection) if name.ends_with("-file") => protection.is_in_effect(flags),
-            Some(protection) if name == "certs-dir" && is_variable => {
-                protection.is_in_effect(flags)
-            }
             _ => has_setting(flags, name, request),
         },
+        // A directory of certificates can be for the other side alone.
+        Subject::Implied(Protection::Tls(_))
+            if Path::new(value).is_dir() && values::is_used(flags, value) =>
+        {
+            true
+        }
         Subject::Implied(protection) => protection.is_in_effect(flags),
         Subject::Contents(protection) => {
-            protection.is_in_effect(flags) || values::is_used(flags, request.value.as_str().trim())
+            protection.is_in_effect(flags) || values::is_used(flags, value)
         }
     }
 }

@@ -41,6 +41,7 @@ pub(crate) const PROTECTIONS: &[&str] = &[
     "peer-key-file",
     "peer-trusted-ca-file",
     "prefix-quota",
+    "require-auth",
     "serve-as-learner",
     "tls-min-version",
     "trusted-ca-file",
@@ -76,12 +77,15 @@ pub enum Protection {
     Tls(Side),
     /// Callers need a certificate.
     Authentication(Side),
+    /// Callers need a user.
+    Passwords,
     Revocation(Side),
     AllowedNames(Side),
     CipherSuites,
     Tls13,
     ArchiveEncryption,
     AuditLog,
+    Join,
     Learner,
     Limits,
     /// Whatever a configuration file asks for.

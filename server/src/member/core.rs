@@ -48,6 +48,10 @@ use crate::observe::watches::Watches;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
 
+/// Why a member that [awaits authentication](Core::awaits_auth) refuses a request.
+pub(crate) const AWAITS_AUTH: &str = "this member serves no keys until authentication is enabled, because of --require-auth \
+    or a variable such as ETCD_ROOT_PASSWORD: run `varvectl auth enable --root-password-file FILE`, or start it with --require-auth=false";
+
 /// A read round that takes longer is counted as slow.
 const SLOW_READ_INDEX: Duration = Duration::from_secs(1);
 
@@ -395,6 +399,11 @@ impl Core {
     /// Users, roles and permissions.
     pub(crate) fn auth(&self) -> &AuthStore {
         &self.parts.auth
+    }
+
+    /// Whether the settings ask for authentication, and nobody has enabled it.
+    pub(crate) fn awaits_auth(&self) -> bool {
+        self.config().require_auth && !self.auth().is_enabled()
     }
 
     /// Reasons for which the health service says that this member does not serve, counted.

@@ -1,6 +1,7 @@
 //! A protection that the user asked for is enforced, or the server does not start.
 mod combinations;
 mod listeners;
+mod passwords;
 mod sources;
 mod unknown_names;
 

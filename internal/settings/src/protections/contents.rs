@@ -17,21 +17,28 @@ const MAX_FILE_BYTES: u64 = 1 << 20;
 /// The protection that `value` configures, or that the file or directory of that name does.
 pub(super) fn protection(value: &str, side: Side) -> Option<Protection> {
     let path = Path::new(value);
-    // Checking the type first keeps this from waiting for a pipe or a device.
     match path.metadata() {
         Ok(file) if file.is_dir() => directory::ca(path)
             .is_file()
             .then_some(Protection::Tls(side)),
-        Ok(file) if file.is_file() && (1..=MAX_FILE_BYTES).contains(&file.len()) => {
-            let bytes = std::fs::read(path).ok()?;
-            let text = String::from_utf8_lossy(&bytes);
+        Ok(_) => {
+            let text = read(path)?;
             of_keys_and_certificates(&text, side).or_else(|| of_configuration(&text))
         }
-        _ if value.eq_ignore_ascii_case("TLS1.3") || value.eq_ignore_ascii_case("TLSv1.3") => {
-            Some(Protection::Tls13)
-        }
-        _ => of_keys_and_certificates(value, side),
+        _ => match &*value.to_ascii_lowercase() {
+            "tls1.3" | "tlsv1.3" => Some(Protection::Tls13),
+            "mtls" | "mutual" => Some(Protection::Authentication(side)),
+            _ => of_keys_and_certificates(value, side),
+        },
     }
+}
+
+/// The text of a small file. Checking the type first keeps this from waiting for a pipe or a device.
+pub(super) fn read(path: &Path) -> Option<String> {
+    let file = path.metadata().ok()?;
+    let is_small = file.is_file() && (1..=MAX_FILE_BYTES).contains(&file.len());
+    let bytes = is_small.then(|| std::fs::read(path))?.ok()?;
+    Some(encoding_rs::UTF_8.decode(&bytes).0.into_owned())
 }
 
 fn of_keys_and_certificates(text: &str, side: Side) -> Option<Protection> {

@@ -57,6 +57,8 @@ impl Protection {
                 side.pick("client-cert-allowed-cn", "peer-cert-allowed-cn"),
                 side.pick("client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
             ],
+            Self::Passwords => vec!["require-auth"],
+            Self::Join => vec!["join"],
             Self::CipherSuites => vec!["cipher-suites"],
             Self::Tls13 => vec!["tls-min-version"],
             Self::ArchiveEncryption => vec!["archive-key-file"],
@@ -79,6 +81,8 @@ impl Protection {
             Self::CipherSuites => is_set() || Self::Tls13.is_in_effect(flags),
             Self::ArchiveEncryption => is_set() || !flags.is_on("archive"),
             Self::ConfigFile => flags.from_file,
+            // Refusing to start would also keep a setup script from enabling authentication. See `requires_auth`.
+            Self::Passwords => true,
             _ => is_set(),
         }
     }

@@ -10,7 +10,10 @@ use super::{contents, names};
 use crate::flags::declaration;
 use crate::request::{Protection, Request, Side, Source, Subject, is_off, is_protection};
 use crate::syntax::items;
-use crate::variables;
+use crate::{argv, variables};
+
+/// Flatcar's unit for etcd always names this directory, in ETCD_SSL_DIR.
+const SYSTEM_ROOTS: &str = "/etc/ssl/certs";
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
 pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
@@ -26,24 +29,45 @@ pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
 }
 
 pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
+    let has_host = variables
+        .iter()
+        .any(|(name, _)| name == "ETCD_ADVERTISE_HOST");
+    let has_tarball = (variables.iter())
+        .any(|(name, value)| name.starts_with("ETCD_ARCHIVE") && is_tarball(value));
     let mut requests = Vec::new();
     for (name, value) in variables {
         let Some(rest) = names::strip_prefix(name) else {
             continue;
         };
+        let source = || Source::Variable(name.clone());
         let subjects = match names::of_variable(name) {
             Some(setting) if variables::is_for_script(&setting.name, value) => continue,
             Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
-            None if is_service_link(rest, value) => continue,
+            None if is_service_link(rest, value) || value == SYSTEM_ROOTS => continue,
+            // Some units expand a variable such as ETCD_OPTS into arguments.
+            None if value.trim_start().starts_with('-') => {
+                let words: Vec<_> = value.split_whitespace().map(str::to_owned).collect();
+                let of_value = of_flags(&argv::typed(&words).args).into_iter();
+                requests.extend(of_value.map(|request| Request {
+                    source: source(),
+                    ..request
+                }));
+                continue;
+            }
             None => of_unknown(rest, Side::Clients, value),
         };
-        let request = |subject| Request::new(Source::Variable(name.clone()), subject, value);
-        requests.extend(subjects.into_iter().map(request));
-    }
-    let is_installers =
-        |(name, value): &(String, String)| name.starts_with("ETCD_ARCHIVE") && is_download(value);
-    if variables.iter().any(is_installers) {
-        requests.retain(|request| !matches!(request.subject, Subject::Unknown));
+        // Scripts for etcd have names like ETCD_CERT_DIR for the files that they pass with etcd's flags.
+        let is_for_varve = has_host || !name.starts_with("ETCD_");
+        requests.extend(subjects.into_iter().filter_map(|subject| {
+            let subject = match subject {
+                Subject::Unknown if has_tarball => return None,
+                Subject::Misspelled("certs-dir") if !is_for_varve => {
+                    Subject::Implied(Protection::Tls(Side::Clients))
+                }
+                subject => subject,
+            };
+            Some(Request::new(source(), subject, value))
+        }));
     }
     requests
 }
@@ -70,16 +94,13 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
     requests
 }
 
-/// Whether a variable that a client does not know asks for TLS. `name` is without its prefix.
-pub fn asks_for_tls(name: &str, value: &str) -> bool {
-    let is_tls = |subject: &Subject| {
-        let protection = subject.protection();
-        matches!(
-            protection,
-            Some(Protection::Tls(_) | Protection::Authentication(_))
-        )
-    };
-    !is_service_link(name, value) && of_unknown(name, Side::Clients, value).iter().any(is_tls)
+/// What a variable that a client does not know asks for. `name` is without its prefix.
+pub fn of_client_variable(name: &str, value: &str) -> Vec<Protection> {
+    if is_service_link(name, value) {
+        return Vec::new();
+    }
+    let subjects = of_unknown(name, Side::Clients, value).into_iter();
+    subjects.filter_map(Subject::protection).collect()
 }
 
 /// The request of a setting's own name.
@@ -125,26 +146,44 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     {
         return Vec::new();
     }
-    let misspelled = closest.filter(|name| is_protection(name) && !is_off(value));
-    let mut subjects = Vec::from_iter(misspelled.map(Subject::Misspelled));
     let is_on = is_off(value) == words.is_negated();
-    if is_on {
-        subjects.extend(words.protections(side).into_iter().map(Subject::Implied));
+    let mut implied = if is_on {
+        words.protections(side)
+    } else {
+        Vec::new()
+    };
+    if value == "1.3" && words.has("*tls* *ssl*") && !words.has("max*") {
+        implied.push(Protection::Tls13);
     }
+    // CLIENT_CA_FILE is close to CLIENT_CRL_FILE, but its words are more telling.
+    let is_contradicted = |name: &str| {
+        let mut specific = implied
+            .iter()
+            .filter(|it| !matches!(it, Protection::Tls(_)));
+        specific.next().is_some()
+            && Protection::of_setting(name).is_some_and(|it| !implied.contains(&it))
+    };
+    let misspelled =
+        closest.filter(|name| is_protection(name) && !is_off(value) && !is_contradicted(name));
+    let mut subjects = Vec::from_iter(misspelled.map(Subject::Misspelled));
+    subjects.extend(implied.into_iter().map(Subject::Implied));
     let file_name = value.rsplit('/').next().unwrap_or(value);
-    let side = side.max(Words::of(file_name).side());
-    subjects.extend(contents::protection(value.trim(), side).map(Subject::Contents));
-    if is_on && closest.is_none() && words.has("*archiv*") && !is_download(value) {
+    let file_side = side.max(Words::of(file_name).side());
+    // The peers' use of the same file does not satisfy a name that says "client".
+    subjects.extend(if side == Side::Clients && words.has("client*") {
+        contents::protection(value.trim(), side).map(Subject::Implied)
+    } else {
+        contents::protection(value.trim(), file_side).map(Subject::Contents)
+    });
+    if is_on && closest.is_none() && words.has("*archiv*") && !is_tarball(value) {
         subjects.push(Subject::Unknown);
     }
     subjects
 }
 
-/// Installation scripts call etcd's tarball its archive. Varve's archive has no such URL.
-fn is_download(value: &str) -> bool {
+/// Installation scripts call etcd's tarball its archive.
+fn is_tarball(value: &str) -> bool {
     variables::is_for_script("archive", value)
-        || value.starts_with("http://")
-        || value.starts_with("https://")
 }
 
 /// Whether Kubernetes has defined the variable for a Service whose name starts with `etcd-`.

@@ -24,7 +24,7 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
     let is_valid = wanted.set(name, asked).is_ok();
     match name {
         // Any member's URL keeps this one from creating a cluster.
-        "join" | "serve-as-learner" => flags.is_on(name),
+        "join" | "require-auth" | "serve-as-learner" => flags.is_on(name),
         // A repeated key adds to the list.
         "prefix-quota" | "user-rate-limit"
             if matches!(
@@ -54,11 +54,20 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
     }
 }
 
-/// Whether any setting names the file or directory at `path`.
+/// Whether a setting names the file at `path`, or a TLS file in that directory.
 pub(super) fn is_used(flags: &Flags, path: &str) -> bool {
-    let values = flags.applied.iter().map(|(_, value)| value);
-    let mut paths = values.flat_map(|value| value.split([',', '=']));
-    paths.any(|used| is_same_location(used, path))
+    flags.applied.iter().any(|(name, value)| {
+        let is_tls_file = name.ends_with("cert-file") || name.ends_with("ca-file");
+        let mut paths = value.split([',', '=']);
+        is_tls_file && is_or_contains(path, value) || paths.any(|used| is_same_location(used, path))
+    })
+}
+
+/// Whether `path` is the file `used`, or its directory.
+pub(super) fn is_or_contains(path: &str, used: &str) -> bool {
+    let dir = Path::new(used).parent().and_then(Path::to_str);
+    !used.is_empty()
+        && (is_same_location(used, path) || dir.is_some_and(|dir| is_same_location(dir, path)))
 }
 
 fn is_same_location(a: &str, b: &str) -> bool {

@@ -59,7 +59,7 @@ impl Words {
         }
         let is_tls = self.has("*tls* ssl* *ssl *cert* *crt* x509* https pki pem secure security");
         let is_caller = is_tls || self.has("*client* *peer*");
-        let is_key = self.has("*key*");
+        let is_key = self.has("*key*") && !self.has("access api secret");
         let is_login = self.has("pass* user* token*");
         let is_allowed = self.has("*allow* permit* restrict* whitelist*");
         let is_encrypted = self.has("*crypt*") && !self.has("bcrypt*");
@@ -77,8 +77,23 @@ impl Words {
                     && !is_key
                     && !self.has("replica")
                     || self.has("trust* mtls* mutual*")
-                    || self.has("*auth* *verif* *requir*") && is_caller && !is_login,
+                    || is_tls && self.has("root*") && !is_key
+                    || self.has("*client*") && self.has("*cert*") && self.has("enable* use")
+                    || self.has("*auth* *verif* *requir* validat*") && is_caller && !is_login,
                 Protection::Authentication(side),
+            ),
+            (
+                self.has("root*") && self.has("*pass* pwd")
+                    || self.has("auth authentication rbac")
+                        && !is_caller
+                        && (self.0.len() == 1 || self.has("disable* enable* none require* use")),
+                Protection::Passwords,
+            ),
+            (
+                self.has("join")
+                    && (self.0.len() == 1
+                        || self.has("addr* cluster endpoint* member* peer* to url*")),
+                Protection::Join,
             ),
             (self.has("cipher*"), Protection::CipherSuites),
             (is_tls || is_encrypted && is_caller, Protection::Tls(side)),

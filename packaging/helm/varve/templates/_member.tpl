@@ -75,6 +75,10 @@ spec:
             fieldRef: {fieldPath: metadata.name}
         - {name: ETCDCTL_ENDPOINTS, value: "{{ $url }}:2379"}
         {{- include "varve.clientEnv" . | nindent 8 }}
+        {{- if and .Values.auth.enabled (not $hasRootCert) }}
+        # Any client can connect before the Job has enabled authentication.
+        - {name: ETCD_REQUIRE_AUTH, value: "true"}
+        {{- end }}
         {{- range .Values.extraEnv }}
         - {{ toJson . }}
         {{- end }}
