@@ -174,6 +174,14 @@ fn a_misspelled_tls_variable_does_not_select_plaintext() {
             "refused\n",
         ),
         (
+            "export ETCDCLT_CACERT=ca ETCDCTL_INSECURE_TRANSPORT=true; ctl put k v || echo refused",
+            "refused\n",
+        ),
+        (
+            "export ETCDCTL_CA_FILE=ca ETCDCTL_CERT=c ETCDCTL_KEY=k; ctl put k v 2>&1 | grep -c 'no effect on TLS'",
+            "1\n",
+        ),
+        (
             "export ETCDCTL_USE_SSL=yes; ctl put k v || echo refused",
             "refused\n",
         ),

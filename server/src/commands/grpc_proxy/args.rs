@@ -214,11 +214,9 @@ impl Start {
         args: &[String],
     ) -> Result<(), String> {
         let flags = Flags::read(args).map_err(|error| error.to_string())?;
-        // A script's own names may be meant for the connection to the members.
-        let dials_tls = !self.cacert.is_empty() || !self.cert.is_empty();
-        for ignored in protections::ignored(variables, &flags) {
-            let enforce = match ignored.protection {
-                _ if ignored.is_inferred && dials_tls => continue,
+        let for_members = [&self.cacert, &self.cert, &self.key].map(String::as_str);
+        for (variable, protection) in protections::ignored(variables, &flags, &for_members) {
+            let enforce = match protection {
                 Protection::Tls(Side::Clients) => "pass --cert-file and --key-file",
                 Protection::Authentication(Side::Clients) => {
                     "pass --trusted-ca-file, --cert-file and --key-file"
@@ -233,7 +231,7 @@ impl Start {
             };
             let cause = "grpc-proxy reads no variables";
             let waive = "unset the variable";
-            return Err(refusal(&ignored.variable, cause, enforce, waive).to_string());
+            return Err(refusal(&variable, cause, enforce, waive).to_string());
         }
         Ok(())
     }

@@ -267,6 +267,12 @@ fn the_grpc_proxy_refuses_a_variable_unless_its_flags_provide_the_protection() {
         ("ETCD_CERT_FILE=c", "", "--cert-file", CERT),
         ("ETCD_TLS_CERT_FILE=c", "", "--cert-file", CERT),
         ("ETCD_AUTO_TLS=true", "", "--cert-file", "--auto-tls"),
+        (
+            "ETCD_GRPC_PROXY_CERT_FILE=c --cacert=members",
+            "",
+            "--cert-file",
+            CERT,
+        ),
         ("ETCD_TRUSTED_CA_FILE=ca", CERT, "--trusted-ca-file", &mtls),
         (
             "ETCD_CLIENT_CERT_AUTH=true",

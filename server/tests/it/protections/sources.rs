@@ -112,7 +112,7 @@ fn a_flag_or_variable_that_has_no_effect_is_refused() {
     );
     for (words, part) in [
         ("ETCD_CERTS_DIR=tls", "ETCD_ADVERTISE_HOST is not set"),
-        ("ETCD_CERT_DIR=tls", "set ETCD_CERTS_DIR"),
+        ("ETCD_CERT_DIR=tls", "set ETCD_CERT_FILE"),
         ("VARVE_CERTS_DIR=tls", "set ETCD_CERTS_DIR"),
         ("ECTD_CLIENT_CERT_AUTH=yes", "set ETCD_CLIENT_CERT_AUTH"),
         ("ETCD_PEER_CA_FILE=ca", "set ETCD_PEER_TRUSTED_CA_FILE"),

@@ -160,3 +160,42 @@ fn the_variables_of_images_and_kubernetes_need_no_change() {
         "",
     );
 }
+
+#[test]
+fn an_endpoint_of_the_archive_does_not_pass_for_an_installers_download() {
+    let words = "ETCD_ARCHIVE_URL=s3://b ETCD_ARCHIVE_ENDPOINT=https://127.0.0.1:1";
+    refused(words, "", &["ETCD_ARCHIVE_URL would"]);
+}
+
+#[test]
+fn the_peers_files_do_not_satisfy_a_name_for_clients() {
+    let dir = scratch();
+    let ca = write(dir.path(), "ca.crt", &certificate(true));
+    let peers = format!("{TLS} --peer-trusted-ca-file={ca}");
+    for name in ["ETCD_CLIENT_ISSUER", "ETCD_ROOT_CERT_FILE"] {
+        needs(&format!("{name}={ca}"), &peers, CLIENT_CA);
+    }
+    needs("ETCD_CLIENT_CA_FILE=ca", &peers, CLIENT_CA);
+    // A script's directory can serve the peers alone.
+    let dir = dir.path().display();
+    accepted(
+        &format!(
+            "ETCD_HOME={dir} ETCD_CERT_DIR={dir} ETCD_SSL_DIR=/etc/ssl/certs --listen-peer-urls=https://127.0.0.1:2 \
+             --peer-cert-file=c --peer-key-file=k --peer-trusted-ca-file={ca}"
+        ),
+        "",
+    );
+}
+
+#[test]
+fn a_value_can_ask_for_a_protection() {
+    for variable in [
+        "ETCD_OPTS=--trusted-ca-file=ca",
+        "ETCD_TLS_MODE=mutual",
+        "VARVE_CERTS_DIR=tls",
+    ] {
+        needs(variable, &format!("{TLS} {PEER_CA}"), CLIENT_CA);
+    }
+    needs("ETCD_MIN_TLS_VERSION=1.3", TLS, "--tls-min-version=TLS1.3");
+    needs("ETCD_JOIN_URL=http://a:1", "", "--join=http://a:1");
+}

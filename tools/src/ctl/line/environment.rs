@@ -1,6 +1,7 @@
 //! `ETCDCTL_` variables: each stands for the global flag of its name.
 use clap::ArgAction;
-use varve_settings::protections::requests::asks_for_tls;
+use varve_settings::protections::Protection;
+use varve_settings::protections::requests::of_client_variable;
 use varve_settings::spelling::{letters, typos};
 
 use super::parse::{complaint, message};
@@ -9,8 +10,6 @@ use crate::ctl::output::tell;
 use crate::flags::Invocation;
 
 const PREFIX: &str = "ETCDCTL_";
-/// Sets nothing, but is an easy mistake.
-const WRONG_PREFIX: &str = "VARVECTL_";
 /// Variables that are no flags: the API that older releases choose by, and what `watch` reads itself.
 const OTHERS: [&str; 3] = [
     "ETCDCTL_API",
@@ -18,12 +17,17 @@ const OTHERS: [&str; 3] = [
     "ETCDCTL_WATCH_RANGE_END",
 ];
 
-/// The flags that turn TLS on.
-const TLS_FLAGS: [&str; 4] = ["cacert", "cert", "certs-dir", "insecure-transport"];
-
 /// The variable of a flag: `--dial-timeout` is `ETCDCTL_DIAL_TIMEOUT`.
 pub(crate) fn variable(flag: &str) -> String {
     format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
+}
+
+/// Removes the prefix of a variable that is meant for this program, even if that prefix is wrong.
+fn strip_prefix(name: &str) -> Option<&str> {
+    let (prefix, rest) = name.split_once('_')?;
+    let prefix = letters(prefix);
+    (prefix == "varvectl" || typos(&prefix, "etcdctl").is_some() && prefix != "etcdutl")
+        .then_some(rest)
 }
 
 /// Sets inherited flags from the environment.
@@ -36,12 +40,12 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
             invocation.command_names()[..],
             ["version" | "completion" | "options"] | ["snapshot", "status" | "restore"]
         );
+    // Templates repeat the default in a variable, so only the flag shows that the user wants plaintext.
+    let chooses_transport = invocation.is_set("insecure-transport");
     let flags = invocation.inherited_flags();
     let mut variables: Vec<_> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
-        .filter(|(name, value)| {
-            (name.starts_with(PREFIX) || name.starts_with(WRONG_PREFIX)) && !value.is_empty()
-        })
+        .filter(|(name, value)| strip_prefix(name).is_some() && !value.is_empty())
         .collect();
     variables.sort_unstable();
     let mut unknown = Vec::new();
@@ -84,26 +88,44 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
             ))?;
         }
     }
-    if is_offline || TLS_FLAGS.iter().any(|flag| invocation.is_set(flag)) {
+    if is_offline || chooses_transport {
         return Ok(());
     }
-    unknown
-        .iter()
-        .try_for_each(|(name, value)| reject_unused_tls(name, &value.to_string_lossy()))
+    (unknown.iter())
+        .try_for_each(|(name, value)| reject_unused_tls(invocation, name, &value.to_string_lossy()))
 }
 
-fn reject_unused_tls(name: &str, value: &str) -> Result<(), Failure> {
-    let rest = name
-        .trim_start_matches(PREFIX)
-        .trim_start_matches(WRONG_PREFIX);
-    let mut flags = TLS_FLAGS.into_iter();
-    let advice = match flags.find(|flag| typos(&letters(rest), &letters(flag)).is_some()) {
+/// Fails if the unknown variable `name` asks for TLS, or for a CA, and no flag provides that.
+fn reject_unused_tls(invocation: &Invocation<'_>, name: &str, value: &str) -> Result<(), Failure> {
+    let rest = strip_prefix(name).unwrap_or(name);
+    let resembles = |flag: &&str| typos(&letters(rest), &letters(flag)).is_some();
+    let asked = of_client_variable(rest, value);
+    let asks_for_ca = asked
+        .iter()
+        .any(|it| matches!(it, Protection::Authentication(_)));
+    let asks_for_tls = asked.iter().any(|it| matches!(it, Protection::Tls(_)));
+    let providers: &[&str] = if value.starts_with("https://") || value.starts_with("unixs:") {
+        &["endpoints", "cacert", "cert", "certs-dir"]
+    } else if asks_for_ca || resembles(&"cacert") {
+        &["cacert", "certs-dir"]
+    } else if asks_for_tls
+        || ["cert", "certs-dir", "insecure-transport"]
+            .iter()
+            .any(resembles)
+    {
+        &["cert", "cacert", "certs-dir"]
+    } else {
+        return Ok(());
+    };
+    if providers.iter().any(|flag| invocation.is_set(flag)) {
+        return Ok(());
+    }
+    let advice = match providers.iter().copied().find(resembles) {
         Some(flag) => format!("rename it to {}", variable(flag)),
-        None if asks_for_tls(rest, value) => {
-            let [ca, cert, dir, _] = TLS_FLAGS.map(variable);
-            format!("use {ca}, {cert} or {dir} instead")
+        None => {
+            let names: Vec<_> = providers.iter().map(|flag| variable(flag)).collect();
+            format!("use one of {} instead", names.join(", "))
         }
-        None => return Ok(()),
     };
     let text = format!("{name} would have no effect on TLS; {advice}, or unset it");
     Err(Failure::new(Exit::Error, text))
