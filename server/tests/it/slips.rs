@@ -358,3 +358,20 @@ fn a_copy_at_another_address_is_forced_beside_its_cluster() {
     group.ctl_at_last(&[1], &["put", "k", "acknowledged"]);
     assert_eq!(value(&group, copy), "copied");
 }
+
+#[test]
+fn a_force_in_shared_settings_does_not_split_the_cluster() {
+    let mut group = group(vec![binary(); 2]);
+    group.start_all();
+    group.ctl(&[0], &["put", "k", "before"]);
+    for seat in [1, 0] {
+        group.seats[seat].kill();
+        group.seats[seat].flags = vec!["--force-new-cluster".into()];
+    }
+    group.restart(0);
+    group.ctl_at_last(&[0], &["put", "k", "after"]);
+
+    group.start(1, &[0, 1], "new");
+    assert!(!group.seats[1].wait_end().success());
+    assert_eq!(logged(&group, 1, "has removed this member"), 1);
+}

@@ -1,6 +1,6 @@
 //! Keeps a forgotten `--force-new-cluster` from removing members that may have writes that this one lacks.
 //!
-//! A forced start is refused while those members have a [`quorum`]. For a start that reaches none of them, the file
+//! A forced start is refused while those members have a [`quorum`], or once one has removed this member. For a start that reaches none of them, the file
 //! `member/forced` lists the other members at the first start with the setting, and is durable before that start changes the WAL.
 //! Later starts may remove only those, so one that crashed can be repeated. A refusal empties the list, so it lasts. A start without the setting deletes the file.
 mod quorum;
@@ -44,16 +44,23 @@ impl Repair<'_> {
         }
         peers.extend(self.peers_of(&found));
         let responses = Responses::collect(network, cluster_id, peers);
-        let Some(url) = responses.quorum_without(id, asker) else {
+        // A member that knows of its removal has left in order, so forcing it is deliberate.
+        let remover = responses.remover_of(id).filter(|_| !members.is_removed(id));
+        let what = if let Some(url) = responses.quorum_without(id, asker) {
+            format!(
+                "force-new-cluster is set, but the members that it would remove are running with a quorum, among them {url}"
+            )
+        } else if let Some(url) = remover {
+            format!(
+                "force-new-cluster is set, but {url} has removed this member, and continues the cluster without it"
+            )
+        } else {
             return Ok(());
         };
         // A supervisor retries, and must not succeed as soon as one of those members restarts.
         if asker == Asker::Member {
             SideFile::FORCED.write(&self.fs, &self.dir, &BTreeSet::<u64>::new())?;
         }
-        let what = format!(
-            "force-new-cluster is set, but the members that it would remove are running with a quorum, among them {url}"
-        );
         Err(StartError::unrecovered(
             None,
             what,

@@ -57,6 +57,13 @@ impl Responses {
         Some(&peer.url)
     }
 
+    /// The URL of a member that has removed the member `id`, as another forced start does.
+    pub(super) fn remover_of(&self, id: u64) -> Option<&str> {
+        let has_removed =
+            |peer: &&Reached| (peer.history.as_ref()).is_some_and(|it| it.removed.contains(&id));
+        Some(&self.running().find(has_removed)?.url)
+    }
+
     fn ask(&mut self, network: &dyn Network, mut peers: Vec<Vec<String>>) {
         let mut asked: BTreeSet<_> = self.all.iter().map(|(urls, _)| urls.clone()).collect();
         peers.retain(|urls| !urls.is_empty() && asked.insert(urls.clone()));
