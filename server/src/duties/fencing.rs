@@ -1,12 +1,17 @@
-//! Passes the [fence](crate::member::fence) on to the Raft node, the gRPC health service, the metrics and the log.
+//! Passes the [fence](crate::member::fence) on to the Raft node, the gRPC health service, the metrics and the log,
+//! and removes the learners that an override has left with other data.
 use std::sync::Arc;
+use std::time::Duration;
 
 use varve_diagnosis::advice;
 
 use crate::member::core::Core;
 
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+
 pub(crate) async fn run(core: Arc<Core>) {
     let mut verdict = core.fence().subscribe();
+    remove_rejected_learners(&core).await;
     while verdict.wait_for(Option::is_some).await.is_ok() {
         publish(&core, true);
         tracing::error!(
@@ -20,6 +25,33 @@ pub(crate) async fn run(core: Arc<Core>) {
             on_terminal = tracing::field::Empty,
             "this member is no longer outvoted, and serves clients again"
         );
+        remove_rejected_learners(&core).await;
+    }
+}
+
+/// Completes an override as a forced start does. These learners would serve the rejected data, and could be promoted.
+async fn remove_rejected_learners(core: &Core) {
+    for id in core.fence().rejected_members() {
+        let is_listed = || {
+            core.cluster()
+                .read()
+                .member(id)
+                .is_some_and(|it| it.is_learner)
+        };
+        while is_listed() {
+            let member = format!("{id:x}");
+            match core.remove_member(id).await {
+                Ok(_) => tracing::warn!(member, "removed a learner that has the rejected data"),
+                Err(error) => {
+                    tracing::warn!(
+                        member,
+                        ?error,
+                        "failed to remove a learner that has the rejected data"
+                    );
+                    tokio::time::sleep(RETRY_INTERVAL).await;
+                }
+            }
+        }
     }
 }
 

@@ -65,6 +65,10 @@ impl ApplyObserver for AppliedObserver {
         self.fence.review(cluster);
         self.links.sync(cluster);
     }
+
+    fn departs_from_log(&self) -> bool {
+        self.fence.was_overridden()
+    }
 }
 
 /// Told of leader changes: the leader's id (0 = none) and the term.

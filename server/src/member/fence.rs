@@ -112,7 +112,12 @@ impl Fence {
         self.rejected.lock().iter().copied().collect()
     }
 
-    /// Records an override for the archive. This precedes the end of the verdict, so a crash repeats it.
+    /// Whether an operator has ever kept this member's data against a verdict.
+    pub(crate) fn was_overridden(&self) -> bool {
+        !self.rejected.lock().is_empty()
+    }
+
+    /// Records an override. This precedes the end of the verdict, so a crash repeats it.
     fn reject_others(&self, cluster: &Cluster) -> Result<(), StartError> {
         // A learner has the former quorum's data, and a single voter never outvotes it.
         let learners = cluster.members().filter(|member| member.is_learner);

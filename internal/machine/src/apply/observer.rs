@@ -23,6 +23,11 @@ pub trait ApplyObserver: Send + Sync {
     /// The membership was loaded or has changed.
     fn membership_changed(&self, _cluster: &Cluster) {}
 
+    /// Whether an operator has kept a state that the log does not produce.
+    fn departs_from_log(&self) -> bool {
+        false
+    }
+
     /// Raft has reported its configuration at the entry that is being applied.
     fn raft_configured(&self, _state: &ConfState) {}
 }

@@ -305,8 +305,11 @@ impl StateMachine for Applier {
     }
 
     fn withheld_index(&self) -> u64 {
+        // Without the first entry, a new member gets this state instead of replaying the log.
+        let first = u64::from(self.parts.observer.departs_from_log());
         self.incompatible_until
             .max(self.reinterpreted.withheld_index)
+            .max(first)
     }
 
     fn snapshot(&mut self) -> Result<PendingSnapshot, Fatal> {

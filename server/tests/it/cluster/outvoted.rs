@@ -274,6 +274,39 @@ fn an_outvoted_leader_keeps_only_its_vote_until_the_others_are_removed() {
         group.seats[0].has_ended().then_some(())
     });
     assert_eq!(value(&group, 2, "account"), FORGED);
+
+    // The log would give a new member the rejected data, also after a restart.
+    group.seats[2].stop();
+    group.restart(2);
+    let joiner = group.add_seat(binary());
+    let url = group.seats[joiner].peer_url();
+    group.ctl_at_last(&[2], &["member", "add", "m3", "--peer-urls", &url]);
+    group.start(joiner, &[2, joiner], "existing");
+    group.wait_healthy(joiner);
+    assert_eq!(value(&group, joiner, "account"), FORGED);
+}
+
+#[test]
+fn keeping_the_outvoted_data_removes_the_learners() {
+    let mut group = cluster(3, &["--backend=btree", "--auto-repair=false"]);
+    forge(&mut group, 2);
+    assert_alerts(&group, 2, "--auto-repair is off");
+    let learner = [
+        "member",
+        "add",
+        "l",
+        "--learner",
+        "--peer-urls=http://127.0.0.1:1",
+    ];
+    group.ctl_at_last(&[0], &learner);
+    for (seat, id) in [1, 0].map(|seat| (seat, group.id(0, seat))) {
+        wait_for("the removal", || {
+            group.try_ctl(&[0], &["member", "remove", &id]);
+            group.seats[seat].has_ended().then_some(())
+        });
+    }
+    wait_logged(&group, 2, "removed a learner that has the rejected data");
+    assert_eq!(group.ctl(&[2], &["member", "list"]).lines().count(), 1);
 }
 
 #[test]
