@@ -56,7 +56,13 @@ pub(super) fn is_unset(flag: &str, value: &str, keeps: bool) -> bool {
 fn decode(bytes: &[u8]) -> Result<String, String> {
     match encoding_rs::UTF_8.decode(bytes) {
         (text, _, false) => Ok(text.into_owned()),
-        (_, encoding, true) => Err(format!("invalid {}", encoding.name())),
+        (text, encoding, true) => {
+            let valid = text
+                .chars()
+                .take_while(|it| *it != char::REPLACEMENT_CHARACTER);
+            let line = 1 + valid.filter(|it| *it == '\n').count();
+            Err(format!("invalid {} in line {line}", encoding.name()))
+        }
     }
 }
 

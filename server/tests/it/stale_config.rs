@@ -228,6 +228,17 @@ fn old_configuration_files_are_accepted() {
 }
 
 #[test]
+fn a_file_in_a_legacy_encoding_is_refused_with_the_line() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, b"name: a\n# caf\xe9\n").unwrap();
+    let error = parse(&format!("--config-file={}", file.path().display())).unwrap_err();
+    assert!(
+        error.to_string().ends_with("invalid UTF-8 in line 2"),
+        "{error}"
+    );
+}
+
+#[test]
 fn a_mistyped_command_gets_a_suggestion() {
     let error = parse("gatway start").unwrap_err().to_string();
     assert!(
