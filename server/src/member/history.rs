@@ -1,4 +1,5 @@
 //! What a running member reports about its log, so that a peer can compare the two by content.
+use varve_archive::Position;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, member_id};
 use varve_state::disaster::Provenance;
@@ -13,13 +14,15 @@ pub(crate) fn token_hash(token: &str) -> u64 {
 }
 
 /// A running member's response to a member whose log is committed up to `commit`. Reads the WAL.
+///
+/// Also returns the complete anchor, which is only for a member: its fingerprint may test a guess of a password.
 pub(crate) fn report(
     (fs, dir): (&DynFs, &DataDir),
     (node, revision): (&Node, i64),
     (cluster, token): (impl FnOnce() -> Cluster, &str),
     commit: u64,
     is_current: bool,
-) -> Result<History, varve_wal::Error> {
+) -> Result<(History, Option<Position>), varve_wal::Error> {
     // Past the durable index, the WAL can still hold entries that were replaced.
     let committed = node.published().durable().get();
     // In this order, the membership has every change up to the index.
@@ -33,8 +36,9 @@ pub(crate) fn report(
     };
     let scan = LogScan::read(fs, &dir.wal, depth)?;
     let last_index = scan.last_index().max(committed);
-    Ok(History {
-        anchor: scan.public_at(commit.min(committed)),
+    let index = commit.min(committed);
+    let history = History {
+        anchor: scan.public_at(index),
         committed,
         last_index,
         last_term: scan.at(last_index).map_or(0, |last| last.term),
@@ -51,5 +55,6 @@ pub(crate) fn report(
         },
         revision,
         provenance: Provenance::read(fs, dir, cluster.cluster_id),
-    })
+    };
+    Ok((history, scan.at(index)))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::stream::{StreamExt as _, TryStreamExt as _, once, try_unfold};
+use futures_util::stream::{FuturesUnordered, StreamExt as _, TryStreamExt as _, once, try_unfold};
 use http::{Method, Request, Response, StatusCode};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, StreamBody};
@@ -94,7 +94,7 @@ impl PeerHttp {
                 let MemberRequest { id } = parse(request).await?;
                 to_json(&comparison::confirm(&self.core, id).await)
             }
-            routes::HISTORY => to_json(&self.history(parse(request).await?).await?),
+            routes::HISTORY => to_json(&self.history(&caller, parse(request).await?).await?),
             routes::STATE => {
                 let response = comparison::respond(&self.core, parse(request).await?).await;
                 to_json(&response.map_err(unavailable)?)
@@ -157,7 +157,11 @@ impl PeerHttp {
         Ok(json(StatusCode::OK, body))
     }
 
-    async fn history(&self, request: HistoryRequest) -> Result<History, Response<HttpBody>> {
+    async fn history(
+        &self,
+        caller: &Caller,
+        request: HistoryRequest,
+    ) -> Result<History, Response<HttpBody>> {
         let core = Arc::clone(&self.core);
         let is_current = core.has_leader() && core.has_quorum().await;
         let permit = Arc::clone(&self.wal_readers)
@@ -176,7 +180,21 @@ impl PeerHttp {
             )
         };
         let report = spawn_blocking(report).await;
-        report.map_err(unavailable)?.map_err(unavailable)
+        let (mut history, anchor) = report.map_err(unavailable)?.map_err(unavailable)?;
+        if history.anchor != anchor && !caller.claim.ticket.is_empty() {
+            let proofs = history
+                .members
+                .iter()
+                .map(|member| self.verify(caller, member.id));
+            let mut proofs: FuturesUnordered<_> = proofs.collect();
+            while let Some(proof) = proofs.next().await {
+                if matches!(proof, Proof::Vouched) {
+                    history.anchor = anchor;
+                    break;
+                }
+            }
+        }
+        Ok(history)
     }
 
     /// Only the leader gets them, because a lease's ID gives access to its keys' names and to its renewal.

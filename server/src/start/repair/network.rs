@@ -133,11 +133,12 @@ impl<'a> HttpNetwork<'a> {
             return Ok(Response::Early(early));
         }
         let cluster = remote::parse_cluster(url, &response)?;
-        let request = routes::request(
+        let mut request = routes::request(
             routes::HISTORY,
             cluster.cluster_id,
             &HistoryRequest { commit },
         );
+        let _ticket = self.client.tickets.attach(&mut request);
         let history: Option<routes::History> = self.client.call(url, request, CALL_TIMEOUT).await?;
         let members = match &history {
             Some(history) => history.members.clone(),

@@ -186,6 +186,26 @@ fn members_repair_and_rejoin_over_peer_tls_that_identifies_no_member() {
 
 #[test]
 #[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
+fn a_member_is_repaired_although_its_last_entry_has_a_password() {
+    let mut group = Group::new(vec![varve("3.4"), varve("3.4"), etcd_34().unwrap()]).unwrap();
+    group.flags = vec![
+        "--bcrypt-cost=4".to_owned(),
+        "--snapshot-count=5".to_owned(),
+    ];
+    group.start_all();
+    group.wait_version("3.4");
+    for _ in 0..10 {
+        group.ctl(&[0], &["put", "account", VALUE]);
+    }
+    group.ctl(&[2], &["user", "add", "root:secret"]);
+    group.ctl(&[0], &["get", "k"]);
+    stop_and_corrupt(&mut group, 0);
+    group.restart(0);
+    assert_serves_the_value(&group, 0);
+}
+
+#[test]
+#[ignore = "needs etcd 3.4 (VARVE_ETCD34)"]
 fn no_fingerprint_tests_a_password_that_etcd_3_4_logged() {
     let mut group = Group::new(vec![varve("3.4"), etcd_34().unwrap()]).unwrap();
     group.flags = vec!["--bcrypt-cost=4".to_owned()];
