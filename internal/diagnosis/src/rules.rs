@@ -33,6 +33,8 @@ pub struct Examined<'a> {
     pub member: &'a Member,
     /// Its answer, or why there is none.
     pub status: Result<&'a StatusResponse, &'a Failure>,
+    /// Why its client URL failed, if it was reached at an endpoint instead.
+    pub bypassed: Option<&'a Failure>,
     /// What it measures, where somebody has asked.
     pub metrics: Option<&'a Metrics>,
 }
@@ -156,7 +158,7 @@ impl Finding {
 ///
 /// let member = Member { id: 1, name: "a".to_owned(), ..Member::default() };
 /// let status = StatusResponse { leader: 0, ..StatusResponse::default() };
-/// let examined = Examined { member: &member, status: Ok(&status), metrics: None };
+/// let examined = Examined { member: &member, status: Ok(&status), bypassed: None, metrics: None };
 /// let worst = &diagnose(&[examined], None, None)[0];
 /// assert_eq!((worst.weight, &worst.what[..]), (Weight::Bad, "The cluster has no leader"));
 /// ```

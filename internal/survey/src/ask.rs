@@ -11,6 +11,7 @@ use varve_client::proto::etcdserverpb::{Member, MemberListResponse, ResponseHead
 use varve_diagnosis::name_of;
 use varve_diagnosis::reports::for_member;
 
+use crate::admit::{ONLY_LOOPBACK, TIMED_OUT};
 use crate::roster::{Identity, Roster};
 use crate::survey::{Preference, Survey};
 use crate::transport::HttpError;
@@ -19,8 +20,6 @@ use crate::urls::{address, advertises, is_local, usable_urls};
 const MISDIRECTED_REQUEST: u16 = 421;
 /// A random choice among five members misses one this often less than once in a thousand times.
 const MAX_ATTEMPTS: u32 = 32;
-const ONLY_LOOPBACK: &str =
-    "it advertises only loopback URLs, which may lead to another cluster from here";
 
 /// One member's report, or why there is none.
 #[derive(Debug)]
@@ -66,6 +65,8 @@ impl Survey<'_> {
             }
             // Waits for any endpoint.
             let list = self.clients.member_list().await?;
+            // One of them has responded since.
+            roster.timed_out.clear();
             if roster.add(list).is_err() {
                 return Ok(self.ask_endpoints_in(roster, path).await);
             }
@@ -199,12 +200,20 @@ impl Survey<'_> {
             Ok(urls) => urls,
             Err(why) => return (member.client_urls.join(","), Err((None, why))),
         };
-        let mut errors = Vec::new();
+        let endpoints = roster.endpoints_of(member);
+        let (mut errors, mut is_reached) = (Vec::new(), false);
         for url in urls {
-            let outcome = self.fetch(&url, member.id, path).await;
-            match outcome.and_then(|fetched| verify(roster, fetched)) {
+            let is_endpoint = endpoints.contains(&&url);
+            // The member's client URLs could only lead to the same failure, or to another server with its IDs.
+            if is_reached && !is_endpoint {
+                break;
+            }
+            match self.fetch_from(roster, &url, member.id, path).await {
                 Ok(fetched) => return (url, Ok(fetched)),
-                Err(error) => errors.push((url, error)),
+                Err(error) => {
+                    is_reached |= is_endpoint && error.0 != Some(MISDIRECTED_REQUEST);
+                    errors.push((url, error));
+                }
             }
         }
         // The member's own response says most about it, and another member's says least.
@@ -213,6 +222,22 @@ impl Survey<'_> {
         });
         let (url, error) = best.unwrap_or_default();
         (url, Err(error))
+    }
+
+    /// Like [`Self::fetch`], for a URL that may be frozen, or lead to another cluster.
+    async fn fetch_from<T: DeserializeOwned>(
+        &self,
+        roster: &Roster,
+        url: &str,
+        id: u64,
+        path: &str,
+    ) -> Result<Fetched<T>, HttpError> {
+        if roster.has_timed_out(url) {
+            return Err((None, TIMED_OUT.to_owned()));
+        }
+        let admission = Box::pin(self.admit(url, roster)).await;
+        admission.verdict.map_err(|why| (None, why.text))?;
+        verify(roster, self.fetch(url, id, path).await?)
     }
 
     async fn fetch<T: DeserializeOwned>(
@@ -266,13 +291,12 @@ fn routes(
         Err(why) if endpoints.is_empty() => return Err(why),
         urls => urls.unwrap_or_default(),
     };
-    let mut urls = if preference == Preference::Endpoint {
-        let mut advertised = [own, shared].concat();
-        advertised.retain(|url| !is_local(url) || roster.is_on_this_host());
-        [endpoints, advertised].concat()
-    } else {
-        [own, endpoints, shared].concat()
-    };
+    let mut advertised = [own, shared].concat();
+    advertised.retain(|url| match preference {
+        Preference::Endpoint => !is_local(url) || roster.is_on_this_host(),
+        _ => roster.may_follow(url),
+    });
+    let mut urls = [endpoints, advertised].concat();
     let mut known = HashSet::new();
     urls.retain(|url| known.insert(address(url)));
     if urls.is_empty() {
@@ -337,14 +361,16 @@ mod tests {
     #[test]
     fn loopback_urls_are_not_followed_from_behind_a_tunnel() {
         let ok = |urls: &str| Ok(urls.to_owned());
-        assert_eq!(
-            routes_with("127.0.0.1:1", Preference::Endpoint)[1..],
-            [ok("http://[::1]:2"), ok("http://c:3")]
-        );
-        let skipped = Err(ONLY_LOOPBACK.to_owned());
-        assert_eq!(
-            routes_with("127.0.0.1:9", Preference::Endpoint),
-            [ok("127.0.0.1:9"), skipped, ok("http://c:3")]
-        );
+        for preference in [Preference::Endpoint, Preference::ClientUrl] {
+            assert_eq!(
+                routes_with("127.0.0.1:1", preference)[1..],
+                [ok("http://[::1]:2"), ok("http://c:3")]
+            );
+            let skipped = Err(ONLY_LOOPBACK.to_owned());
+            assert_eq!(
+                routes_with("127.0.0.1:9", preference),
+                [ok("127.0.0.1:9"), skipped, ok("http://c:3")]
+            );
+        }
     }
 }

@@ -5,13 +5,15 @@
 //! [`Survey::members`] gets each member's status and metrics, and [`Survey::ask`] gets one of its `/varve/` reports.
 //! Both follow these rules:
 //!
-//! 1. A member is reached at its client URLs, or at an endpoint that leads to it, such as a forwarded port.
-//! 2. If the user chose TLS, no request goes to a plaintext URL that is not an endpoint.
-//! 3. A response counts only if it comes from the intended member of the intended cluster.
-//! 4. A member that does not respond stays in the result, with the cause.
+//! 1. An endpoint that leads to a member, such as a forwarded port, takes precedence over the member's client URLs.
+//! 2. A URL that is not an endpoint receives credentials only after an anonymous probe: see [`Survey::admit`].
+//! 3. If the user chose TLS, no request goes to a plaintext URL that is not an endpoint.
+//! 4. A response counts only if it comes from the intended member of the intended cluster.
+//! 5. A member that does not respond stays in the result, with the cause.
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "only the other Varve crates use these items")]
 
+mod admit;
 mod ask;
 mod clients;
 mod members;
@@ -21,6 +23,7 @@ mod survey;
 mod transport;
 pub mod urls;
 
+pub use admit::{Admission, server_id};
 pub use ask::{Response, Responses};
 pub use clients::Clients;
 pub use members::Seen;

@@ -2,14 +2,20 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
+use varve_client::Error;
 use varve_client::proto::etcdserverpb::{Member, MemberListResponse, StatusResponse};
 use varve_diagnosis::failure::{Cause, Failure, plain};
 use varve_diagnosis::{Examined, Metrics, is_quorum_loss_unproven, name_of};
 
+use crate::admit::{check_sender, leads_to, server_id};
+use crate::clients::Clients;
 use crate::probe::{self, proves_quorum, request_failure};
-use crate::survey::Survey;
+use crate::roster::Roster;
+use crate::survey::{Preference, Survey};
 use crate::transport::Reply;
-use crate::urls::{address, is_shared, own_urls};
+use crate::urls::{address, advertises, is_in_process, is_local, is_shared, own_urls};
+
+const PROCESS_START: &str = "process_start_time_seconds";
 
 /// What one member reports about itself.
 #[derive(Debug)]
@@ -36,6 +42,7 @@ impl Seen {
         Examined {
             member: &self.member,
             status: self.status.as_ref(),
+            bypassed: self.bypassed.as_ref(),
             metrics: self.reply.is_ok().then_some(&self.metrics),
         }
     }
@@ -45,13 +52,15 @@ impl Seen {
         self.status.as_ref().err().map(|failure| failure.cause)
     }
 
-    /// Whether the member has started, and has no status.
-    fn is_missing(&self) -> bool {
-        !self.member.client_urls.is_empty() && self.status.is_err()
+    /// Whether other members advertise `url` too, so that each request to it may reach any of them.
+    pub fn has_shared_url(&self, list: &MemberListResponse) -> bool {
+        let owners = list.members.iter().filter(|it| advertises(it, &self.url));
+        owners.count() > 1
     }
 }
 
 /// The responses from one URL, before they are attributed to a member.
+#[derive(Clone)]
 struct Sample {
     url: String,
     status: Result<(StatusResponse, Duration), Failure>,
@@ -59,9 +68,9 @@ struct Sample {
 }
 
 impl Sample {
-    fn failed(why: Failure) -> Self {
+    fn failed(url: &str, why: Failure) -> Self {
         Self {
-            url: String::new(),
+            url: url.to_owned(),
             reply: Err(why.to_string()),
             status: Err(why),
         }
@@ -75,9 +84,9 @@ impl Sample {
 
     fn attribute(self, member: &Member, cluster_id: u64) -> Seen {
         let round_trip = self.status.as_ref().ok().map(|(_, took)| *took);
-        let status = self
-            .status
-            .and_then(|(status, _)| verify_identity(member, cluster_id, status));
+        let status = self.status.and_then(|(status, _)| {
+            check_sender(member, cluster_id, status.header).map(|()| status)
+        });
         let mut reply = self.reply;
         let metrics = reply.as_ref().map(|reply| Metrics::parse(&reply.body));
         let metrics = metrics.unwrap_or_default();
@@ -107,27 +116,81 @@ impl Sample {
 impl Survey<'_> {
     /// Gets the status and the metrics of every member of `list`, concurrently and in its order.
     pub async fn members(&self, list: &MemberListResponse) -> Vec<Seen> {
-        let mut seen = join_all(list.members.iter().map(|it| self.member(it, list))).await;
-        Box::pin(self.try_endpoints(&mut seen, list)).await;
+        let endpoints = self.endpoints.iter();
+        let samples = join_all(endpoints.map(|url| self.sample(url, self.clients_at(url)))).await;
+        let roster = roster_of(list, &samples);
+        let members = list.members.iter();
+        let mut seen = join_all(members.map(|it| self.member(it, &roster, &samples))).await;
         Box::pin(self.confirm_quorum_loss(&mut seen)).await;
         seen
     }
 
-    /// Tries the member's URLs in turn.
-    async fn member(&self, member: &Member, list: &MemberListResponse) -> Seen {
-        let header = list.header.unwrap_or_default();
-        let failed = |why| Sample::failed(why).attribute(member, header.cluster_id);
-        let urls = match self.connection() {
-            Some(url) if member.id != 0 && member.id == header.member_id => Ok(vec![url]),
-            _ => own_urls(member, &list.members, self.transport.requires_tls()),
+    /// Examines the member at one of the endpoints, which `samples` come from, or else at its client URLs.
+    async fn member(&self, member: &Member, roster: &Roster, samples: &[Sample]) -> Seen {
+        let header = roster.list.header.unwrap_or_default();
+        let is_connected =
+            self.connection().is_some() && member.id != 0 && member.id == header.member_id;
+        let own = || {
+            samples
+                .iter()
+                .filter(|it| it.is_from(member, header.cluster_id))
         };
-        let urls = match urls {
+        let sample = if is_connected {
+            samples.first()
+        } else {
+            let advertised = own().find(|it| advertises(member, &it.url));
+            advertised.or_else(|| own().next())
+        };
+        let Some(sample) = sample else {
+            return Box::pin(self.at_client_urls(member, roster, samples)).await;
+        };
+        let mut seen = sample.clone().attribute(member, header.cluster_id);
+        if seen.status.is_err() || advertises(member, &seen.url) || is_in_process(&seen.url) {
+            return seen;
+        }
+        match Box::pin(self.check_client_urls(&seen, roster)).await {
+            // The endpoint may be a load balancer, which would pass later requests to other members.
+            Ok(Some(url))
+                if self.preference == Preference::ClientUrl
+                    && !is_local(url)
+                    && !is_shared(url, &roster.list.members) =>
+            {
+                let direct = Box::pin(self.sample_advertised(url, roster)).await;
+                let direct = direct.attribute(member, header.cluster_id);
+                match direct.status {
+                    Ok(_) => return direct,
+                    Err(why) => seen.bypassed = Some(why),
+                }
+            }
+            outcome => seen.bypassed = outcome.err(),
+        }
+        seen
+    }
+
+    fn client_urls<'a>(
+        &self,
+        member: &'a Member,
+        roster: &Roster,
+    ) -> Result<Vec<&'a String>, Failure> {
+        let urls = own_urls(member, &roster.list.members, self.transport.requires_tls());
+        urls.map_err(|why| Failure::new(Cause::OutOfReach, why))
+    }
+
+    /// Tries the member's URLs in turn, except for those that have already failed as endpoints.
+    async fn at_client_urls(&self, member: &Member, roster: &Roster, samples: &[Sample]) -> Seen {
+        let failed = |why| Sample::failed("", why).attribute(member, roster.cluster_id());
+        let urls = match self.client_urls(member, roster) {
             Ok(urls) => urls,
-            Err(why) => return failed(Failure::new(Cause::OutOfReach, why)),
+            Err(why) => return failed(why),
         };
         let mut failures = Vec::new();
         for url in urls {
-            let seen = self.sample(url).await.attribute(member, header.cluster_id);
+            let mut known = samples.iter().filter(|it| it.status.is_err());
+            let sample = match known.find(|it| address(&it.url) == address(url)) {
+                Some(sample) => sample.clone(),
+                None => self.sample_advertised(url, roster).await,
+            };
+            let seen = sample.attribute(member, roster.cluster_id());
             if seen.status.is_ok() {
                 return seen;
             }
@@ -137,26 +200,44 @@ impl Survey<'_> {
         best.unwrap_or_else(|| failed(Failure::new(Cause::Refused, "no client URLs published")))
     }
 
-    /// Looks for the missing members at the endpoints that are not their client URLs.
-    async fn try_endpoints(&self, seen: &mut [Seen], list: &MemberListResponse) {
-        let cluster_id = list.header.map_or(0, |header| header.cluster_id);
-        // A shared URL may have reached the right member only by chance.
-        let needs_endpoint = |it: &Seen| it.is_missing() || is_shared(&it.url, &list.members);
-        if !seen.iter().any(needs_endpoint) {
-            return;
-        }
-        let mut untried = self.endpoints.clone();
-        untried.retain(|url| seen.iter().all(|it| address(&it.url) != address(url)));
-        let samples = join_all(untried.iter().map(|url| self.sample(url))).await;
-        for sample in samples {
-            let mut missing = seen.iter_mut().filter(|it| needs_endpoint(it));
-            if let Some(seen) = missing.find(|it| sample.is_from(&it.member, cluster_id)) {
-                *seen = Seen {
-                    bypassed: seen.status.clone().err(),
-                    ..sample.attribute(&seen.member, cluster_id)
-                };
+    /// Finds a client URL that seems to lead to the server that an endpoint has reached. Sends no credentials.
+    async fn check_client_urls<'a>(
+        &self,
+        seen: &'a Seen,
+        roster: &Roster,
+    ) -> Result<Option<&'a String>, Failure> {
+        let mut failures = Vec::new();
+        for url in self.client_urls(&seen.member, roster)? {
+            match self.check_client_url(url, seen, roster).await {
+                Ok(()) => return Ok(Some(url)),
+                Err(why) => failures.push(why),
             }
         }
+        let best = failures.into_iter().min_by_key(|it| rank(it.cause));
+        best.map_or(Ok(None), Err)
+    }
+
+    async fn check_client_url(
+        &self,
+        url: &str,
+        seen: &Seen,
+        roster: &Roster,
+    ) -> Result<(), Failure> {
+        let (dialed, admission) = join(self.dial(url), self.inspect(url, roster)).await;
+        first_failure(dialed, admission.verdict)?;
+        check_sender(&seen.member, roster.cluster_id(), admission.sender)?;
+        // Separate clusters with the same flags have the same IDs.
+        let metrics = self.public_metrics(url).await?;
+        let starts = metrics
+            .sum(PROCESS_START)
+            .zip(seen.metrics.sum(PROCESS_START));
+        if server_id(&metrics) == Some(seen.member.id)
+            && starts.is_some_and(|(theirs, ours)| theirs.total_cmp(&ours).is_ne())
+        {
+            let target = "a different cluster, which has the same IDs";
+            return Err(leads_to(Cause::OtherCluster, target));
+        }
+        Ok(())
     }
 
     /// If a linearizable read succeeds, the members that seemed to cost the quorum may only be out of reach.
@@ -181,8 +262,34 @@ impl Survey<'_> {
         }
     }
 
-    async fn sample(&self, url: &str) -> Sample {
-        let (status, reply) = join(Box::pin(self.status(url)), self.transport.metrics(url)).await;
+    /// Connects without logging in.
+    async fn dial(&self, url: &str) -> Result<(), Failure> {
+        let client = self.clients.anonymous.at(url);
+        let client = client.map_err(|it| request_failure(&it))?;
+        probe::connect(&client, self.timeouts.connect).await
+    }
+
+    async fn sample_advertised(&self, url: &str, roster: &Roster) -> Sample {
+        if self.is_endpoint(url) {
+            return self.sample(url, self.clients.at(url)).await;
+        }
+        let (dialed, admission) = join(self.dial(url), self.admit(url, roster)).await;
+        let is_admitted = admission.verdict.is_ok();
+        let Err(why) = first_failure(dialed, admission.verdict) else {
+            return self.sample(url, self.clients.at(url)).await;
+        };
+        let mut sample = Sample::failed(url, why);
+        if is_admitted {
+            // The URL may serve only HTTP.
+            sample.reply = self.transport.metrics(url).await;
+        }
+        sample
+    }
+
+    /// Sends the user's credentials to `url`.
+    async fn sample(&self, url: &str, clients: Result<Clients, Error>) -> Sample {
+        let (status, reply) =
+            join(Box::pin(self.status(clients)), self.transport.metrics(url)).await;
         Sample {
             url: url.to_owned(),
             status,
@@ -190,11 +297,11 @@ impl Survey<'_> {
         }
     }
 
-    async fn status(&self, url: &str) -> Result<(StatusResponse, Duration), Failure> {
-        let client = self
-            .clients_at(url)
-            .map_err(|it| request_failure(&it))?
-            .user;
+    async fn status(
+        &self,
+        clients: Result<Clients, Error>,
+    ) -> Result<(StatusResponse, Duration), Failure> {
+        let client = clients.map_err(|it| request_failure(&it))?.user;
         let client = client.with_timeout(self.timeouts.status);
         probe::connect(&client, self.timeouts.connect).await?;
         let started = Instant::now();
@@ -209,36 +316,31 @@ fn rank(cause: Cause) -> (bool, bool) {
     (cause.is_other_server(), cause.is_down())
 }
 
-/// Rejects a status that another server sent from the member's client URL. `cluster_id` is the member list's.
-fn verify_identity(
-    member: &Member,
-    cluster_id: u64,
-    status: StatusResponse,
-) -> Result<StatusResponse, Failure> {
-    // A gRPC proxy lists itself without an ID.
-    let (cause, target) = match status.header.filter(|_| member.id != 0) {
-        Some(header) if cluster_id != 0 && header.cluster_id != cluster_id => (
-            Cause::OtherCluster,
-            format!(
-                "a different cluster, with the cluster ID {:x}",
-                header.cluster_id
-            ),
-        ),
-        Some(header) if header.member_id != member.id => {
-            (Cause::OtherMember, format!("member {:x}", header.member_id))
+/// A dial's error has the more precise cause, unless the probe has found another server.
+fn first_failure(dialed: Result<(), Failure>, verdict: Result<(), Failure>) -> Result<(), Failure> {
+    match verdict {
+        Err(why) if why.cause.is_other_server() => Err(why),
+        verdict => dialed.and(verdict),
+    }
+}
+
+/// The members of `list`, with the endpoints that `samples` come from.
+fn roster_of(list: &MemberListResponse, samples: &[Sample]) -> Roster {
+    let mut roster = Roster::default();
+    roster.list = list.clone();
+    for sample in samples {
+        let mut members = list.members.iter();
+        let url = sample.url.clone();
+        match members.find(|it| sample.is_from(it, roster.cluster_id())) {
+            Some(member) => roster.add_route(url, member.id),
+            None => roster.add_endpoint(url, Err("it returned no member's status".to_owned())),
         }
-        _ => return Ok(status),
-    };
-    Err(Failure::new(
-        cause,
-        format!("its client URL leads to {target}"),
-    ))
+    }
+    roster
 }
 
 #[cfg(test)]
 mod tests {
-    use varve_client::proto::etcdserverpb::ResponseHeader;
-
     use super::*;
 
     #[test]
@@ -251,22 +353,5 @@ mod tests {
         ] {
             assert!(rank(best) < rank(other), "{best:?} {other:?}");
         }
-    }
-
-    #[test]
-    fn another_servers_status_is_rejected() {
-        let member = Member {
-            id: 2,
-            ..Member::default()
-        };
-        let cause = |cluster_id, member_id| {
-            let mut status = StatusResponse::default();
-            let header = status.header.insert(ResponseHeader::default());
-            (header.cluster_id, header.member_id) = (cluster_id, member_id);
-            verify_identity(&member, 7, status).err().map(|it| it.cause)
-        };
-        assert_eq!(cause(7, 2), None);
-        assert_eq!(cause(7, 1), Some(Cause::OtherMember));
-        assert_eq!(cause(8, 2), Some(Cause::OtherCluster));
     }
 }

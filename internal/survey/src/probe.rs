@@ -9,6 +9,8 @@ use varve_diagnosis::failure::{Cause, Failure, Refusal};
 
 #[derive(Clone, Copy, Debug)]
 pub struct Timeouts {
+    /// For the first response of an endpoint.
+    pub dial: Duration,
     /// For connecting and logging in.
     pub connect: Duration,
     /// For a status request.
@@ -16,8 +18,9 @@ pub struct Timeouts {
 }
 
 impl Timeouts {
-    pub const fn both(timeout: Duration) -> Self {
+    pub const fn all(timeout: Duration) -> Self {
         Self {
+            dial: timeout,
             connect: timeout,
             status: timeout,
         }

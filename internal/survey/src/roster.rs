@@ -6,9 +6,10 @@ use varve_client::Code;
 use varve_client::proto::etcdserverpb::{
     Member, MemberListResponse, ResponseHeader, StatusRequest,
 };
+use varve_diagnosis::failure::{Cause, Failure};
 
 use crate::survey::Survey;
-use crate::urls::{advertises, is_on_this_host};
+use crate::urls::{address, advertises, is_local, is_on_this_host, is_shared};
 
 /// What distinguishes the entries of a member list.
 #[derive(Debug, PartialEq, Eq, Hash)]
@@ -36,6 +37,8 @@ pub struct Roster {
     endpoints: Vec<(String, u64)>,
     /// The endpoints that named no cluster, and why.
     unidentified: Vec<(String, String)>,
+    /// The unidentified endpoints that accepted no request in time.
+    pub(crate) timed_out: Vec<String>,
 }
 
 impl Roster {
@@ -75,7 +78,8 @@ impl Roster {
         Ok(())
     }
 
-    pub(crate) fn add_endpoint(&mut self, url: String, list: Result<MemberListResponse, String>) {
+    /// Accounts for an endpoint, with its member list or the reason why it has not identified itself.
+    pub fn add_endpoint(&mut self, url: String, list: Result<MemberListResponse, String>) {
         let list = match list {
             Ok(list) => list,
             Err(error) => return self.unidentified.push((url, error)),
@@ -89,6 +93,24 @@ impl Roster {
                 .push((url, header.map_or(0, |it| it.member_id))),
             Err(error) => self.rejected.push((url, error)),
         }
+    }
+
+    /// Accounts for an endpoint that has returned the status of member `id`.
+    pub(crate) fn add_route(&mut self, url: String, id: u64) {
+        self.endpoints.push((url, id));
+    }
+
+    pub(crate) fn cluster_id(&self) -> u64 {
+        self.list.header.map_or(0, |header| header.cluster_id)
+    }
+
+    /// Whether an endpoint leads to member `id`.
+    pub fn has_endpoint_of(&self, id: u64) -> bool {
+        self.endpoints.iter().any(|(_, own)| *own == id)
+    }
+
+    pub(crate) fn has_timed_out(&self, url: &str) -> bool {
+        self.timed_out.iter().any(|it| address(it) == address(url))
     }
 
     /// The endpoints that lead to `member`.
@@ -107,9 +129,18 @@ impl Roster {
     /// Whether an endpoint shows that the members' loopback URLs refer to this host.
     pub(crate) fn is_on_this_host(&self) -> bool {
         self.list.members.iter().any(|member| {
-            let endpoints = self.endpoints_of(member);
-            endpoints.iter().any(|url| is_on_this_host(member, url))
+            let unidentified = self.unidentified.iter().map(|(url, _)| url);
+            let mut endpoints = unidentified.chain(self.endpoints_of(member));
+            endpoints.any(|url| is_on_this_host(member, url))
         })
+    }
+
+    /// Whether an advertised URL has the same meaning here as on its member's host.
+    ///
+    /// Behind a tunnel, a loopback URL may lead to a local cluster, which has the same IDs if it has the same flags. One
+    /// that several members share is taken for a local load balancer.
+    pub(crate) fn may_follow(&self, url: &str) -> bool {
+        !is_local(url) || self.is_on_this_host() || is_shared(url, &self.list.members)
     }
 
     /// A warning for each unidentified endpoint, except for a member's URL, whose failure is that member's.
@@ -127,19 +158,24 @@ impl Survey<'_> {
         let lists = join_all(self.endpoints.iter().map(|url| self.identify(url))).await;
         let mut roster = Roster::default();
         for (url, list) in self.endpoints.iter().zip(lists) {
-            roster.add_endpoint(url.clone(), list);
+            if list.as_ref().is_err_and(|it| it.cause == Cause::TimedOut) {
+                roster.timed_out.push(url.clone());
+            }
+            roster.add_endpoint(url.clone(), list.map_err(|it| it.text));
         }
         roster
     }
 
     /// The member list at `url`, which may be empty, with a header that names the cluster.
-    async fn identify(&self, url: &str) -> Result<MemberListResponse, String> {
-        let sender = tokio::time::timeout(self.timeouts.connect, self.transport.sender(url));
-        let (list, sender) = join(Box::pin(self.identify_over_grpc(url)), sender).await;
-        match (list, sender.ok().flatten()) {
+    ///
+    /// The failure is a timeout only if an HTTP request also timed out, because a login times out without quorum.
+    async fn identify(&self, url: &str) -> Result<MemberListResponse, Failure> {
+        let sender = self.sender(url, self.timeouts.dial);
+        match join(Box::pin(self.identify_over_grpc(url)), sender).await {
             (Ok(list), _) => Ok(list),
-            (Err(error), None) => Err(error),
-            (Err(_), header) => Ok(MemberListResponse {
+            (Err(error), Err(timeout)) => Err(Failure::new(timeout.cause, error)),
+            (Err(error), Ok(None)) => Err(Failure::new(Cause::Unknown, error)),
+            (Err(_), Ok(header)) => Ok(MemberListResponse {
                 header,
                 members: Vec::new(),
             }),

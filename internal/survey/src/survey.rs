@@ -8,13 +8,14 @@ use crate::clients::Clients;
 use crate::probe::{Timeouts, connect};
 use crate::transport::Transport;
 
-/// Which URL is used for a member that also has an endpoint.
+/// How the endpoints and the client URLs are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preference {
-    /// Its own client URL, because an endpoint may be a load balancer.
+    /// An endpoint may be a load balancer, so a member's status comes from its client URL if that is not a loopback URL
+    /// and shows no sign of another server.
     ClientUrl,
-    /// The endpoint, for reports about the keys' history. Behind a tunnel, [`Survey::ask`] also skips loopback URLs,
-    /// where a cluster with the same flags would have the same IDs and another history.
+    /// For reports about the keys' history. Behind a tunnel, [`Survey::ask`] also skips the loopback URLs that several
+    /// members share.
     Endpoint,
     /// The first endpoint is the clients' existing connection, and the only route to its member.
     Connection,
@@ -47,7 +48,10 @@ impl Survey<'_> {
                 anonymous: self.clients.anonymous.with_timeout(timeout),
                 user: self.clients.user.with_timeout(timeout),
             },
-            timeouts: Timeouts::both(timeout),
+            timeouts: Timeouts {
+                dial: self.timeouts.dial.min(timeout),
+                ..Timeouts::all(timeout)
+            },
             ..self
         }
     }
@@ -63,6 +67,7 @@ impl Survey<'_> {
         first.filter(|_| self.preference == Preference::Connection)
     }
 
+    /// The clients for an endpoint. Another member that advertises the connection's URL needs its own connection.
     pub(crate) fn clients_at(&self, url: &str) -> Result<Clients, Error> {
         if self.connection().is_some_and(|it| it == url) {
             return Ok(self.clients.clone());

@@ -4,12 +4,13 @@ use std::time::SystemTime;
 use futures_util::future::BoxFuture;
 use serde::de::DeserializeOwned;
 use varve_client::proto::etcdserverpb::ResponseHeader;
+use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 
 /// The HTTP status, if the server responded, and the reason for the failure.
 pub type HttpError = (Option<u16>, String);
 
-/// A successful response.
-#[derive(Debug)]
+/// A response.
+#[derive(Clone, Debug)]
 pub struct Reply {
     /// The member's clock, from the `Date` header.
     pub date: Option<String>,
@@ -34,6 +35,16 @@ impl Reply {
         }
     }
 
+    /// Reads [`Self::sender`] from a response's headers, which `field` looks up by name.
+    pub fn sender_in<'a>(field: impl Fn(&str) -> Option<&'a str>) -> Option<ResponseHeader> {
+        let id = |name| u64::from_str_radix(field(name)?, 16).ok();
+        Some(ResponseHeader {
+            cluster_id: id(CLUSTER_ID_HEADER)?,
+            member_id: id(MEMBER_ID_HEADER)?,
+            ..ResponseHeader::default()
+        })
+    }
+
     /// Parses the body of a report.
     pub fn json<T: DeserializeOwned>(&self) -> Result<T, HttpError> {
         let report = serde_json::from_str(&self.body);
@@ -41,7 +52,7 @@ impl Reply {
     }
 }
 
-/// Sends HTTP requests to members, and applies its own timeouts.
+/// Sends HTTP requests to members, and applies its own timeouts except to a probe.
 pub trait Transport: Sync {
     /// Whether the user chose TLS, so that credentials must not be sent to an advertised plaintext URL.
     fn requires_tls(&self) -> bool;
@@ -53,6 +64,6 @@ pub trait Transport: Sync {
     fn report<'a>(&'a self, url: &'a str, path: &'a str)
     -> BoxFuture<'a, Result<Reply, HttpError>>;
 
-    /// Identifies the member at a URL that may serve only HTTP.
-    fn sender<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Option<ResponseHeader>>;
+    /// Gets `path` without a password or token. Returns the response whatever its status, or `None` if there is none.
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> BoxFuture<'a, Option<Reply>>;
 }

@@ -1,8 +1,8 @@
 //! Which advertised client URLs a program may use.
 use std::net::SocketAddr;
 
-use varve_client::Endpoint;
 use varve_client::proto::etcdserverpb::Member;
+use varve_client::{Endpoint, InProcess};
 
 const ONLY_PLAINTEXT: &str = "it advertises only plaintext URLs, which a TLS client does not use";
 
@@ -18,8 +18,10 @@ pub(crate) fn advertises(member: &Member, endpoint: &str) -> bool {
 }
 
 /// Whether several `members` advertise the URL, as with localhost or a load balancer.
-pub(crate) fn is_shared(url: &String, members: &[Member]) -> bool {
-    let owners = members.iter().filter(|it| it.client_urls.contains(url));
+pub(crate) fn is_shared(url: &str, members: &[Member]) -> bool {
+    let owners = members
+        .iter()
+        .filter(|it| it.client_urls.iter().any(|own| own == url));
     owners.count() > 1
 }
 
@@ -64,10 +66,16 @@ pub(crate) fn is_local(url: &str) -> bool {
         || socket.is_ok_and(|socket| socket.ip().is_loopback() || socket.ip().is_unspecified())
 }
 
-/// Whether an endpoint that leads to `member` is one of its local URLs, and not a tunnel.
+/// Whether the endpoint is the built-in console's connection to its own member.
+pub(crate) fn is_in_process(endpoint: &str) -> bool {
+    address(endpoint) == address(InProcess::ENDPOINT)
+}
+
+/// Whether an endpoint that leads to `member` is one of its local URLs or is in its process, and is not a tunnel.
 pub(crate) fn is_on_this_host(member: &Member, endpoint: &str) -> bool {
     let mut urls = member.client_urls.iter();
-    urls.any(|url| is_local(url) && normalized(url) == normalized(endpoint))
+    is_in_process(endpoint)
+        || urls.any(|url| is_local(url) && normalized(url) == normalized(endpoint))
 }
 
 #[cfg(test)]

@@ -13,7 +13,7 @@ use http_body_util::Full;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 use varve_client::{Client, InProcess};
-use varve_console::{Console, Options, Source, Told};
+use varve_console::{Console, Options, Reply, Source, Told};
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 use varve_tls::TlsFiles;
@@ -61,6 +61,17 @@ impl<P: Probe> Source for Here<P> {
         Box::pin(async move {
             let report = self.reports.get(path, token, None).await;
             report.map_err(|(status, reason)| (status.as_u16(), reason))
+        })
+    }
+
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> Told<'a, Option<Reply>> {
+        Box::pin(async move {
+            let request = Request::get(format!("{url}{path}")).body(Bytes::new());
+            let response = self.members.ask(request.ok()?).await.ok()?;
+            Some(Reply {
+                sender: Reply::sender_in(|name| response.headers.get(name)?.to_str().ok()),
+                ..Reply::new(String::from_utf8_lossy(&response.body).into_owned())
+            })
         })
     }
 

@@ -79,7 +79,12 @@ impl Context {
     pub(crate) fn probe_timeouts(&self) -> Timeouts {
         let connect = self.global.command_timeout;
         let status = STATUS_TIMEOUT.max(self.global.dial_timeout).min(connect);
-        Timeouts { connect, status }
+        let dial = self.global.dial_timeout.min(connect);
+        Timeouts {
+            dial,
+            connect,
+            status,
+        }
     }
 
     /// Connects and logs in, within the dial timeout plus the command timeout. After a timeout, prints the cause.

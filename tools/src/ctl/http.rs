@@ -5,13 +5,10 @@ use futures_util::future::BoxFuture;
 use http::{HeaderValue, Request, StatusCode, header};
 use prost::Message as _;
 use tokio::sync::OnceCell;
-use varve_client::proto::etcdserverpb::{
-    AuthenticateRequest, AuthenticateResponse, ResponseHeader,
-};
+use varve_client::proto::etcdserverpb::{AuthenticateRequest, AuthenticateResponse};
 use varve_client::tls::{ClientTls, TlsFiles};
 use varve_client::{Code, Endpoint, Method, TlsPolicy};
 use varve_diagnosis::failure::{Cause, Failure as Failed};
-use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 use varve_rpc::fetch::{FetchError, send_once};
 use varve_survey::probe::transport_cause;
 use varve_survey::{HttpError, Reply, Transport};
@@ -186,14 +183,8 @@ impl Http {
         let (response, certificates) =
             send_once(origin, socket, self.tls.clone(), request.body(())?).await?;
         let field = |name: &str| response.headers().get(name)?.to_str().ok();
-        let id = |name| u64::from_str_radix(field(name)?, 16).ok();
-        let ids = id(CLUSTER_ID_HEADER).zip(id(MEMBER_ID_HEADER));
         let reply = Reply {
-            sender: ids.map(|(cluster_id, member_id)| ResponseHeader {
-                cluster_id,
-                member_id,
-                ..ResponseHeader::default()
-            }),
+            sender: Reply::sender_in(field),
             date: field(header::DATE.as_str()).map(str::to_owned),
             received: SystemTime::now(),
             body: String::from_utf8_lossy(response.body()).into_owned(),
@@ -234,14 +225,8 @@ impl Transport for Http {
         Box::pin(async move { self.get_authenticated(url, path).await.map_err(explain) })
     }
 
-    /// Takes at most `--dial-timeout`, and needs no credentials.
-    fn sender<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Option<ResponseHeader>> {
-        Box::pin(async move {
-            // Every member rejects this request, and identifies itself in the response.
-            let exchange = self.exchange(url, "/varve/watchers?member=0", None);
-            let outcome = tokio::time::timeout(self.global.dial_timeout, exchange).await;
-            outcome.ok()?.ok()?.1.sender
-        })
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> BoxFuture<'a, Option<Reply>> {
+        Box::pin(async move { Some(self.exchange(url, path, None).await.ok()?.1) })
     }
 }
 

@@ -523,7 +523,9 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
     });
 
     let (stale, b) = (endpoint(&stale), endpoint(&b));
-    let (names, errors) = reported(&[&stale], &["--cluster"]);
+    // The clone's client URL leads to another server with its IDs, whose members are not the clone's.
+    assert_eq!(reported(&[&stale], &["--cluster"]).0, ["a"]);
+    let (names, errors) = reported(&[&stale, &endpoint(&a)], &["--cluster"]);
     assert_eq!((names.join(","), errors), ("a,b".to_owned(), json!([])));
     let (names, errors) = reported(&[&stale, &b], &[]);
     assert_eq!((names.len(), errors), (2, json!([])));

@@ -1,6 +1,8 @@
 //! What a server tells beside the v3 API.
 use std::pin::Pin;
 
+use varve_survey::Reply;
+
 /// A future that a [`Source`] returns.
 pub type Told<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
@@ -33,6 +35,13 @@ pub trait Source: Send + Sync + 'static {
     ) -> Told<'a, Result<String, (u16, String)>> {
         let _ = token;
         Box::pin(async move { Err((501, format!("this console cannot query {url}{path}"))) })
+    }
+
+    /// Gets `path` from `url` without a token, to identify the server before it is sent one. Returns the response whatever
+    /// its status, or `None` if there is none, as the default does. The console never shows its body.
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> Told<'a, Option<Reply>> {
+        let _ = (url, path);
+        Box::pin(std::future::ready(None))
     }
 
     /// Endpoints that may lead to other members, such as forwarded ports.

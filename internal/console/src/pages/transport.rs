@@ -2,7 +2,6 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use varve_client::proto::etcdserverpb::ResponseHeader;
 use varve_survey::probe::Timeouts;
 use varve_survey::urls::address;
 use varve_survey::{Clients, HttpError, Preference, Reply, Survey, Transport};
@@ -55,7 +54,7 @@ impl<'a> VisitTransport<'a> {
             transport: self,
             endpoints,
             preference: Preference::Connection,
-            timeouts: Timeouts::both(STATUS_TIMEOUT),
+            timeouts: Timeouts::all(STATUS_TIMEOUT),
         }
     }
 }
@@ -98,8 +97,11 @@ impl Transport for VisitTransport<'_> {
         })
     }
 
-    /// The console's endpoints all serve gRPC.
-    fn sender<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Option<ResponseHeader>> {
-        Box::pin(std::future::ready(None))
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> BoxFuture<'a, Option<Reply>> {
+        // The connection serves gRPC, and may be in-process.
+        if self.is_connected(url) {
+            return Box::pin(std::future::ready(None));
+        }
+        self.site.source.probe(url, path)
     }
 }

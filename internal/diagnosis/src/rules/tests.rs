@@ -42,6 +42,7 @@ fn examine(answers: &[Answer]) -> Vec<Examined<'_>> {
     let examined = answers.iter().map(|answer| Examined {
         member: &answer.member,
         status: answer.status.as_ref(),
+        bypassed: None,
         metrics: answer.metrics.as_ref(),
     });
     examined.collect()

@@ -41,6 +41,7 @@ fn findings(texts: [&str; 2], leader: u64) -> Vec<Finding> {
     checklist(&[0, 1].map(|at| Examined {
         member: &members[at],
         status: Ok(&status),
+        bypassed: None,
         metrics: metrics[at].as_ref(),
     }))
 }

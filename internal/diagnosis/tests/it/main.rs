@@ -26,6 +26,7 @@ fn findings(metrics: [&str; 3], leaders: [Option<u64>; 3]) -> Vec<Finding> {
     let examined = [0, 1, 2].map(|at| Examined {
         member: &members[at],
         status: statuses[at].as_ref().ok_or(&refused),
+        bypassed: None,
         metrics: Some(&metrics[at]),
     });
     diagnose(&examined, None, None)

@@ -11,7 +11,7 @@ use tokio::net::TcpListener;
 use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Config};
 use varve_console::{AccessToken, Options, Source, Told, serve_with_token};
-use varve_survey::Transport as _;
+use varve_survey::{Reply, Transport as _};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
@@ -121,6 +121,10 @@ impl Source for Connection {
             let body = self.reports.get_as(url, path, token).await;
             body.map_err(|(status, reason)| (status.unwrap_or(BAD_GATEWAY), reason))
         })
+    }
+
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> Told<'a, Option<Reply>> {
+        self.reports.probe(url, path)
     }
 
     fn requires_tls(&self) -> bool {

@@ -23,7 +23,7 @@ use varve_diagnosis::{
 };
 use varve_proto::rpc::RpcError;
 use varve_survey::urls::own_urls;
-use varve_survey::{Seen, Transport as _};
+use varve_survey::{Roster, Seen, Survey};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Failure, words};
@@ -55,9 +55,7 @@ impl Doctor {
             (survey.clients.user, list) = match checked(&client, survey.list().await) {
                 Ok(list) => (client.clone(), list),
                 Err(failure) if is_login_failure(&failure) => {
-                    log_in_elsewhere(&client, &anonymous, &http)
-                        .await
-                        .ok_or(failure)?
+                    Box::pin(log_in_elsewhere(&survey)).await.ok_or(failure)?
                 }
                 Err(failure) => return Err(failure),
             };
@@ -142,8 +140,12 @@ impl Doctor {
     }
 }
 
+/// A URL that leads to another cluster is a finding of [`diagnose`] instead.
 fn bypassed(seen: &Seen) -> Option<Finding> {
-    let why = seen.bypassed.as_ref()?;
+    let why = seen
+        .bypassed
+        .as_ref()
+        .filter(|it| it.cause != Cause::OtherCluster)?;
     Some(Finding::note(
         format!(
             "Member {} was checked at {} instead of its client URL",
@@ -159,20 +161,23 @@ fn is_login_failure(failure: &Failure) -> bool {
 }
 
 /// Finds a member that accepts the credentials, because passwords can differ between members.
-async fn log_in_elsewhere(
-    client: &Client,
-    anonymous: &Client,
-    http: &Http,
-) -> Option<(Client, MemberListResponse)> {
+async fn log_in_elsewhere(survey: &Survey<'_>) -> Option<(Client, MemberListResponse)> {
+    let (client, anonymous) = (&survey.clients.user, &survey.clients.anonymous);
     let listed = anonymous.member_list(MemberListRequest::default()).await;
     let listed = checked(anonymous, listed).unwrap_or_default();
-    let mut urls = client.endpoints();
+    let mut roster = Roster::default();
+    roster.add(listed.clone()).ok()?;
+    for url in &survey.endpoints {
+        roster.add_endpoint(url.clone(), Err("the login failed".to_owned()));
+    }
+    let mut urls = survey.endpoints.clone();
     urls.extend(
         listed
             .members
             .iter()
             .flat_map(|member| {
-                own_urls(member, &listed.members, http.requires_tls()).unwrap_or_default()
+                own_urls(member, &listed.members, survey.transport.requires_tls())
+                    .unwrap_or_default()
             })
             .cloned(),
     );
@@ -180,7 +185,8 @@ async fn log_in_elsewhere(
     urls.dedup();
     let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
     for url in urls {
-        if let Ok(client) = client.at(&url)
+        if survey.admit(&url, &roster).await.verdict.is_ok()
+            && let Ok(client) = client.at(&url)
             && let Ok(()) = client.connect().await
             && let Ok(members) = client.member_list(MemberListRequest::default()).await
             && (listed.header.is_none() || cluster_id(&members) == cluster_id(&listed))

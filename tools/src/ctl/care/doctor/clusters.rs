@@ -6,12 +6,13 @@ use std::collections::HashSet;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use varve_client::proto::etcdserverpb::Member;
+use tokio::sync::OnceCell;
+use varve_client::proto::etcdserverpb::{Member, MemberListResponse, ResponseHeader};
 use varve_diagnosis::failure::{Cause, Failure as Failed};
 use varve_diagnosis::{Finding, Metrics, name_of};
 use varve_survey::probe::{self, proves_quorum};
 use varve_survey::urls::{address, own_urls};
-use varve_survey::{Clients, Seen, Transport as _};
+use varve_survey::{Admission, Clients, Roster, Seen, Survey, Transport as _, server_id};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
@@ -30,6 +31,8 @@ struct Identity {
     /// From its own entry in its own member list.
     client_urls: Option<Vec<String>>,
     process_start: Option<String>,
+    /// Whether only the IDs and the process's start are known, because the server was sent no credentials.
+    is_partial: bool,
 }
 
 impl Identity {
@@ -43,7 +46,7 @@ impl Identity {
             a.zip(b).is_some_and(|(a, b)| a != b)
         }
         self.has_other_leader(other)
-            || self.term != other.term
+            || !self.is_partial && !other.is_partial && self.term != other.term
             || differ(self.client_urls.as_ref(), other.client_urls.as_ref())
             || differ(self.process_start.as_ref(), other.process_start.as_ref())
     }
@@ -78,7 +81,8 @@ impl Conflict {
         if ours.cluster_id != theirs.cluster_id {
             Some(Self::ClusterIds)
         } else if ours.member_id == theirs.member_id {
-            (ours.is_other_process(theirs) || a.revision != b.revision)
+            let has_revisions = !ours.is_partial && !theirs.is_partial;
+            (ours.is_other_process(theirs) || has_revisions && a.revision != b.revision)
                 .then_some(Self::DuplicateMember)
         } else {
             ours.has_other_leader(theirs).then_some(Self::TwoLeaders)
@@ -135,14 +139,16 @@ pub(super) struct Servers {
 impl Servers {
     pub(super) async fn query(context: &Context, http: &Http) -> Result<Self, Failure> {
         let given = &context.global.endpoints;
+        let survey = context.survey(&context.client()?, http)?;
         let (mut servers, mut known) = (Self::default(), HashSet::new());
         let mut is_new = |url: &&String| known.insert(address(url));
         let mut targets = Vec::new();
         for url in given.iter().filter(&mut is_new) {
-            targets.push(Server::new(context, http, url, true)?);
+            targets.push(Server::new(context, http, url, None)?);
         }
         let mut targets = servers.add(targets).await;
 
+        let roster = servers.roster();
         let lists = servers.views.iter().map(|view| &view.members);
         let advertised = lists
             .flat_map(|list| {
@@ -151,7 +157,7 @@ impl Servers {
             })
             .flat_map(Result::unwrap_or_default)
             .filter(is_new)
-            .filter_map(|url| Server::new(context, http, url, false).ok());
+            .filter_map(|url| Server::new(context, http, url, Some((&survey, &roster))).ok());
         let advertised = advertised.collect();
         targets.extend(servers.add(advertised).await);
 
@@ -164,6 +170,23 @@ impl Servers {
             join_all(pairs.map(|(server, view)| server.recheck(view))).await;
         }
         Ok(servers)
+    }
+
+    /// The cluster of the first endpoint that has identified itself.
+    fn roster(&self) -> Roster {
+        let mut roster = Roster::default();
+        for view in &self.views {
+            let list = MemberListResponse {
+                header: Some(ResponseHeader {
+                    cluster_id: view.identity.cluster_id,
+                    member_id: view.identity.member_id,
+                    ..ResponseHeader::default()
+                }),
+                members: view.members.clone(),
+            };
+            roster.add_endpoint(view.url.clone(), Ok(list));
+        }
+        roster
     }
 
     /// Queries the servers, and returns one for each view that was added.
@@ -267,14 +290,23 @@ impl View {
             let member = self.members.iter().find(|member| member.id == id);
             member.map_or_else(|| format!("{id:x}"), name_of)
         };
+        let server = format!(
+            "{} is member {} of cluster {cluster_id:x}",
+            self.url,
+            name(member_id)
+        );
+        if self.identity.is_partial {
+            return Finding::note(
+                server,
+                "It was sent no credentials, so its state is unknown.",
+            );
+        }
         let leader = match leader {
             0 => "no leader".to_owned(),
             id => format!("leader {}", name(id)),
         };
         let what = format!(
-            "{} is member {} of cluster {cluster_id:x}: {leader}, term {term}, revision {}",
-            self.url,
-            name(member_id),
+            "{server}: {leader}, term {term}, revision {}",
             self.revision
         );
         Finding::note(what, "")
@@ -284,7 +316,9 @@ impl View {
 /// The connections to one URL.
 struct Server<'a> {
     url: String,
-    is_given: bool,
+    /// The survey and the cluster that an advertised URL is checked against. `None` for one of `--endpoints`.
+    advertised_in: Option<(&'a Survey<'a>, &'a Roster)>,
+    admission: OnceCell<Admission>,
     /// Each server has its own token, because one cluster's is not valid in another.
     clients: Clients,
     context: &'a Context,
@@ -296,11 +330,12 @@ impl<'a> Server<'a> {
         context: &'a Context,
         http: &'a Http,
         url: &str,
-        is_given: bool,
+        advertised_in: Option<(&'a Survey<'a>, &'a Roster)>,
     ) -> Result<Self, Failure> {
         Ok(Self {
             url: url.to_owned(),
-            is_given,
+            advertised_in,
+            admission: OnceCell::new(),
             clients: Clients {
                 anonymous: context.anonymous_client()?.at(url)?,
                 user: context.client()?.at(url)?,
@@ -310,15 +345,57 @@ impl<'a> Server<'a> {
         })
     }
 
+    /// Why the server must not be sent credentials, and its IDs if it has revealed them.
+    async fn refusal(&self) -> Option<(Failed, Option<ResponseHeader>)> {
+        let (survey, roster) = self.advertised_in?;
+        let admit = || Box::pin(survey.admit(&self.url, roster));
+        let Admission { sender, verdict } = self.admission.get_or_init(admit).await;
+        let failure = match verdict {
+            Err(failure) => failure.clone(),
+            // Equal IDs do not show that this is the endpoint's server.
+            Ok(()) if sender.is_some_and(|it| roster.has_endpoint_of(it.member_id)) => {
+                Failed::new(Cause::OutOfReach, "the member is checked at its endpoint")
+            }
+            Ok(()) => return None,
+        };
+        // etcd reveals no cluster ID, but a listed member's is the list's.
+        let listed = roster
+            .list
+            .header
+            .filter(|_| !failure.cause.is_other_server());
+        let sender = sender.and_then(|it| match it.cluster_id {
+            0 => Some(ResponseHeader {
+                cluster_id: listed?.cluster_id,
+                ..it
+            }),
+            _ => Some(it),
+        });
+        Some((failure, sender))
+    }
+
+    /// The clients, of which none logs in unless the server may be sent credentials.
+    async fn clients(&self) -> Clients {
+        let mut clients = self.clients.clone();
+        if self.refusal().await.is_some() {
+            clients.user = clients.anonymous.clone();
+        }
+        clients
+    }
+
     async fn view(&self) -> Result<View, Unidentified> {
         // Logging in needs quorum, so the first attempt has no credentials.
         let timeouts = self.context.probe_timeouts();
         let status = async {
             match probe::status(&self.clients.anonymous, timeouts).await {
                 Err(failure) if matches!(failure.cause, Cause::LoginRejected | Cause::Unknown) => {
-                    probe::status(&self.clients.user, timeouts).await
+                    match self.refusal().await {
+                        Some(refusal) => Err(refusal),
+                        None => probe::status(&self.clients.user, timeouts)
+                            .await
+                            .map_err(|it| (it, None)),
+                    }
                 }
-                outcome => outcome,
+                outcome => outcome.map_err(|it| (it, None)),
             }
         };
         let (status, reply) = futures_util::join!(
@@ -327,15 +404,37 @@ impl<'a> Server<'a> {
         );
         let metrics = reply.map(|reply| Metrics::parse(&reply.body));
         let metrics = metrics.unwrap_or_default();
-        let scraped_id = metrics.values_of("etcd_server_id", "server_id").pop_first();
-        let scraped_id = scraped_id.and_then(|id| u64::from_str_radix(&id, 16).ok());
-        let status = status.map_err(|error| Unidentified {
-            url: self.url.clone(),
-            is_given: self.is_given,
-            error,
-            member_id: scraped_id,
-        })?;
-        let list = self.clients.member_list().await;
+        let (scraped_id, is_given) = (server_id(&metrics), self.advertised_in.is_none());
+        let base = |header: ResponseHeader| {
+            let process_start = metrics
+                .sum("process_start_time_seconds")
+                .filter(|_| scraped_id == Some(header.member_id));
+            View {
+                url: self.url.clone(),
+                is_given,
+                identity: Identity {
+                    cluster_id: header.cluster_id,
+                    member_id: header.member_id,
+                    process_start: process_start.map(|seconds| seconds.to_string()),
+                    is_partial: true,
+                    ..Identity::default()
+                },
+                ..View::default()
+            }
+        };
+        let status = match status {
+            Ok(status) => status,
+            Err((_, Some(sender))) => return Ok(base(sender)),
+            Err((error, None)) => {
+                return Err(Unidentified {
+                    url: self.url.clone(),
+                    is_given,
+                    error,
+                    member_id: scraped_id,
+                });
+            }
+        };
+        let list = self.clients().await.member_list().await;
         let header = status.header.unwrap_or_default();
         // Behind a load balancer, each response can come from another member.
         let list = list.ok().filter(|list| {
@@ -344,32 +443,25 @@ impl<'a> Server<'a> {
         });
         let members = list.map_or_default(|list| list.members);
         let own = members.iter().find(|member| member.id == header.member_id);
-        let process_start = metrics
-            .sum("process_start_time_seconds")
-            .filter(|_| scraped_id == Some(header.member_id));
+        let base = base(header);
         Ok(View {
-            url: self.url.clone(),
-            is_given: self.is_given,
             identity: Identity {
-                cluster_id: header.cluster_id,
-                member_id: header.member_id,
                 leader: status.leader,
                 term: status.raft_term,
                 client_urls: own.map(|member| member.client_urls.clone()),
-                process_start: process_start.map(|seconds| seconds.to_string()),
+                is_partial: false,
+                ..base.identity
             },
             revision: header.revision,
             members,
-            later_revision: None,
-            has_quorum: false,
+            ..base
         })
     }
 
     async fn recheck(&self, view: &mut View) {
         if view.identity.leader != 0 {
-            let read = self
-                .clients
-                .request(|client| async move { client.get("health").await });
+            let clients = self.clients().await;
+            let read = clients.request(|client| async move { client.get("health").await });
             view.has_quorum = proves_quorum(read.await.err());
         }
         let again = self.view().await.ok();

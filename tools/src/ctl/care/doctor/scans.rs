@@ -59,6 +59,7 @@ mod tests {
             let members = [Ok(&small), Err(&down), Ok(&large)].map(|status| Examined {
                 member: &member,
                 status,
+                bypassed: None,
                 metrics,
             });
             skipped(&members, Duration::from_secs(seconds))

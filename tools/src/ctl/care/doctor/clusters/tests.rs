@@ -40,3 +40,16 @@ fn elections_restarts_and_aliases_are_not_a_second_cluster() {
     check(restarted.clone(), |_| {}, Some(Conflict::DuplicateMember));
     check(restarted, |it| it.later_revision = None, None);
 }
+
+#[test]
+fn a_server_that_was_sent_no_credentials_is_compared_by_its_process() {
+    let (mut full, mut partial) = (view(1, 1), view(1, 0));
+    (full.identity.term, full.revision) = (2, 5);
+    (partial.identity.is_partial, partial.later_revision) = (true, Some(0));
+    assert_eq!(Conflict::proven(&full, &partial), None);
+    partial.identity.process_start = Some("2".to_owned());
+    assert_eq!(
+        Conflict::proven(&full, &partial),
+        Some(Conflict::DuplicateMember)
+    );
+}

@@ -1,0 +1,210 @@
+//! Which URLs may receive the user's credentials.
+use std::time::Duration;
+
+use varve_client::proto::etcdserverpb::{Member, ResponseHeader};
+use varve_diagnosis::Metrics;
+use varve_diagnosis::failure::{Cause, Failure};
+
+use crate::roster::Roster;
+use crate::survey::Survey;
+use crate::urls::address;
+
+/// Every Varve member rejects this request, and identifies itself in the response.
+const IDENTIFY_PATH: &str = "/varve/watchers?member=0";
+pub(crate) const TIMED_OUT: &str =
+    "request timed out; check that the member is running and reachable";
+pub(crate) const ONLY_LOOPBACK: &str = "it advertises only loopback URLs, which may lead to another cluster from here; add it to --endpoints";
+
+/// The outcome of an anonymous probe of a URL.
+#[derive(Debug)]
+pub struct Admission {
+    /// The IDs of the server there, if it revealed them. etcd's cluster ID is 0.
+    pub sender: Option<ResponseHeader>,
+    /// Whether the URL may receive credentials, and its responses may be used.
+    pub verdict: Result<(), Failure>,
+}
+
+impl Survey<'_> {
+    /// Decides whether `url` may receive credentials. Every request with credentials to an advertised URL must follow this.
+    ///
+    /// The user's endpoints always may. Another URL may unless its server is not one of the roster's members, it does not
+    /// respond in time, or it is a loopback URL of a host that is behind a tunnel.
+    pub async fn admit(&self, url: &str, roster: &Roster) -> Admission {
+        if self.is_endpoint(url) {
+            return Admission {
+                sender: None,
+                verdict: Ok(()),
+            };
+        }
+        let mut admission = self.inspect(url, roster).await;
+        if admission.verdict.is_ok() && !roster.may_follow(url) {
+            admission.verdict = Err(Failure::new(Cause::OutOfReach, ONLY_LOOPBACK));
+        }
+        admission
+    }
+
+    pub(crate) fn is_endpoint(&self, url: &str) -> bool {
+        self.endpoints.iter().any(|it| address(it) == address(url))
+    }
+
+    /// Compares the IDs of the server at `url` with the roster.
+    pub(crate) async fn inspect(&self, url: &str, roster: &Roster) -> Admission {
+        let timeout = self.timeouts.connect;
+        let sender = async {
+            match self.sender(url, timeout).await? {
+                None => self.server_id(url).await,
+                sender => Ok(sender),
+            }
+        };
+        match sender.await {
+            Ok(sender) => Admission {
+                sender,
+                verdict: sender.map_or(Ok(()), |it| check_listed(it, roster)),
+            },
+            Err(failure) => Admission {
+                sender: None,
+                verdict: Err(failure),
+            },
+        }
+    }
+
+    /// The IDs of the Varve member at a URL that may serve only HTTP. Fails only after `timeout`.
+    pub(crate) async fn sender(
+        &self,
+        url: &str,
+        timeout: Duration,
+    ) -> Result<Option<ResponseHeader>, Failure> {
+        let reply = tokio::time::timeout(timeout, self.transport.probe(url, IDENTIFY_PATH)).await;
+        Ok(reply.map_err(|_| timed_out())?.and_then(|it| it.sender))
+    }
+
+    /// etcd reveals only its member ID without credentials.
+    async fn server_id(&self, url: &str) -> Result<Option<ResponseHeader>, Failure> {
+        let member_id = server_id(&self.public_metrics(url).await?);
+        Ok(member_id.map(|member_id| ResponseHeader {
+            member_id,
+            ..ResponseHeader::default()
+        }))
+    }
+
+    /// The metrics that `url` serves without credentials, which may be none. Fails only after a timeout.
+    pub(crate) async fn public_metrics(&self, url: &str) -> Result<Metrics, Failure> {
+        let reply = self.transport.probe(url, "/metrics");
+        let reply = tokio::time::timeout(self.timeouts.connect, reply).await;
+        let reply = reply.map_err(|_| timed_out())?;
+        Ok(reply.map_or_default(|it| Metrics::parse(&it.body)))
+    }
+}
+
+fn timed_out() -> Failure {
+    Failure::new(Cause::TimedOut, TIMED_OUT)
+}
+
+/// The ID of the member that these metrics describe.
+pub fn server_id(metrics: &Metrics) -> Option<u64> {
+    let id = metrics.values_of("etcd_server_id", "server_id").pop_first();
+    u64::from_str_radix(&id?, 16).ok()
+}
+
+/// Rejects a server that is not one of the roster's members. A load balancer may lead to any of them.
+fn check_listed(sender: ResponseHeader, roster: &Roster) -> Result<(), Failure> {
+    let (id, members) = (sender.member_id, &roster.list.members);
+    if roster.check(sender).is_err() {
+        return Err(other_cluster(sender.cluster_id));
+    }
+    // A gRPC proxy lists itself, without an ID, instead of the members.
+    if members.iter().any(|it| [0, id].contains(&it.id)) {
+        return Ok(());
+    }
+    Err(match sender.cluster_id {
+        0 => leads_to(
+            Cause::OtherCluster,
+            &format!("a different cluster, which has the member {id:x}"),
+        ),
+        _ => leads_to(
+            Cause::OtherMember,
+            &format!("member {id:x}, which is not in the member list"),
+        ),
+    })
+}
+
+/// Rejects a response that another server sent from the member's client URL. The cluster ID 0 is unknown.
+pub(crate) fn check_sender(
+    member: &Member,
+    cluster_id: u64,
+    sender: Option<ResponseHeader>,
+) -> Result<(), Failure> {
+    // A gRPC proxy lists itself without an ID.
+    match sender.filter(|_| member.id != 0) {
+        Some(it) if cluster_id != 0 && ![0, cluster_id].contains(&it.cluster_id) => {
+            Err(other_cluster(it.cluster_id))
+        }
+        Some(it) if it.member_id != member.id => Err(leads_to(
+            Cause::OtherMember,
+            &format!("member {:x}", it.member_id),
+        )),
+        _ => Ok(()),
+    }
+}
+
+fn other_cluster(id: u64) -> Failure {
+    let target = format!("a different cluster, with the cluster ID {id:x}");
+    leads_to(Cause::OtherCluster, &target)
+}
+
+pub(crate) fn leads_to(cause: Cause, target: &str) -> Failure {
+    Failure::new(cause, format!("its client URL leads to {target}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use varve_client::proto::etcdserverpb::MemberListResponse;
+
+    use super::*;
+
+    fn header(cluster_id: u64, member_id: u64) -> ResponseHeader {
+        ResponseHeader {
+            cluster_id,
+            member_id,
+            ..ResponseHeader::default()
+        }
+    }
+
+    fn member(id: u64) -> Member {
+        Member {
+            id,
+            ..Member::default()
+        }
+    }
+
+    #[test]
+    fn another_servers_status_is_rejected() {
+        let cause = |cluster_id, member_id| {
+            let outcome = check_sender(&member(2), 7, Some(header(cluster_id, member_id)));
+            outcome.err().map(|it| it.cause)
+        };
+        assert_eq!(cause(7, 2), None);
+        assert_eq!(cause(7, 1), Some(Cause::OtherMember));
+        assert_eq!(cause(8, 2), Some(Cause::OtherCluster));
+    }
+
+    #[test]
+    fn only_listed_members_are_admitted() {
+        let mut roster = Roster::default();
+        let list = MemberListResponse {
+            header: Some(header(7, 1)),
+            members: vec![member(1), member(2)],
+        };
+        roster.add(list).unwrap();
+        let cause = |cluster_id, member_id| {
+            let outcome = check_listed(header(cluster_id, member_id), &roster);
+            outcome.err().map(|it| it.cause)
+        };
+        assert_eq!(cause(7, 2), None);
+        assert_eq!(cause(7, 3), Some(Cause::OtherMember));
+        assert_eq!(cause(8, 2), Some(Cause::OtherCluster));
+        // etcd reveals no cluster ID.
+        assert_eq!(cause(0, 2), None);
+        assert_eq!(cause(0, 3), Some(Cause::OtherCluster));
+    }
+}
