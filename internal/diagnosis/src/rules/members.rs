@@ -15,6 +15,8 @@ pub const PROMOTE_STANDBY: &str = "If all voters are permanently lost and a lear
 /// The summary when the voters that were not checked may have a leader among themselves.
 pub const NO_LEADER_SEEN: &str = "The members that could be checked have no leader";
 
+const OTHER_CLUSTER_STEP: &str = "Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused.";
+
 /// Findings about quorum and leadership.
 pub(super) fn availability(members: &[Examined<'_>]) -> Vec<Finding> {
     // A gRPC proxy lists itself, without an ID, instead of the members.
@@ -79,9 +81,25 @@ pub(super) fn leaders(members: &[Examined<'_>]) -> Vec<u64> {
 pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Finding> {
     let mut found = Vec::new();
     found.extend(members.iter().filter_map(|member| absent(member, cluster)));
+    found.extend(members.iter().filter_map(misdirected));
     found.extend(versions(members));
     found.extend(lag(members));
     found
+}
+
+/// The finding for a member that an endpoint has reached, but whose client URL leads to another cluster.
+fn misdirected(member: &Examined<'_>) -> Option<Finding> {
+    let why = member
+        .bypassed
+        .filter(|it| it.cause == Cause::OtherCluster)?;
+    let finding = Finding::bad(
+        format!(
+            "The client URL of member {} leads to another cluster",
+            member.name()
+        ),
+        format!("The member was checked at an endpoint instead, because {why}."),
+    );
+    Some(finding.step(OTHER_CLUSTER_STEP))
 }
 
 /// The finding for a failure that says nothing about the member's health.
@@ -105,7 +123,7 @@ fn unchecked(member: &Examined<'_>) -> Option<Finding> {
         ),
         Cause::OtherCluster => (
             format!("Its health is unknown: {why}."),
-            "Clients that discover this URL use the other cluster's data. Find out whether the member was promoted or restored, or its address was reused.".to_owned(),
+            OTHER_CLUSTER_STEP.to_owned(),
         ),
         Cause::OtherMember => (
             format!("Its health is unknown: {why}."),
