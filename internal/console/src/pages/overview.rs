@@ -103,16 +103,20 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     replication.retain(|finding| finding.weight == Weight::Good);
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
     let newest = newest.map(|status| status.raft_index).max().unwrap_or(0);
-    let here = seen.iter().find(|it| transport.is_connected(&it.url));
+    // Several members may advertise the connection's URL. A gRPC proxy lists itself without an ID.
+    let is_here = |it: &Seen| match it.member.id {
+        0 => transport.is_connected(&it.url),
+        id => list.header.is_some_and(|header| header.member_id == id),
+    };
+    // Behind a load balancer, the charts' samples may come from any member.
+    let here = seen.iter().find(|it| is_here(it));
+    let here = here.filter(|it| it.reply.is_ok() && !it.has_shared_url(&list));
     let overview = Overview {
         frame: site.frame(visit, Place::Overview, "Overview"),
         headline: headline(issues.len(), seen.len()),
         is_well: issues.is_empty(),
         here: here.map_or_default(Seen::name),
-        members: seen
-            .iter()
-            .map(|it| row(it, transport.is_connected(&it.url), newest))
-            .collect(),
+        members: seen.iter().map(|it| row(it, is_here(it), newest)).collect(),
         checklist: checklist(&examined),
         issues,
         replication,
