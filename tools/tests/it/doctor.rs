@@ -13,6 +13,7 @@ use crate::diagnosis::{Ctl, builder, endpoint, start};
 
 mod agreement;
 mod login;
+mod routes;
 mod tls;
 
 const TOP: [&str; 2] = ["top", "--interval=10ms"];

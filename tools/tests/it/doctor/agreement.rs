@@ -53,26 +53,46 @@ fn check_commands(ctl: &Ctl, reached: &[&str]) {
     }
 }
 
-fn check_console(ctl: &Ctl, log: &Path, reached: &[&str]) {
-    let mut command = ctl.command(&["console", "--listen=127.0.0.1:0"]);
-    let console = Process::spawn(&mut command, log.to_owned()).unwrap();
-    let (address, root) = wait_for("the console's URL", || {
-        let output = console.output();
-        let (url, _) = output.split_once("http://")?.1.split_once('\n')?;
-        let (address, root) = url.split_once('/')?;
-        Some((address.parse::<SocketAddr>().ok()?, root.to_owned()))
-    });
-    // The console's timeouts are fixed.
-    let wait_for_page = |page: &str, is_right: &dyn Fn(&str) -> bool| {
-        wait_for(&format!("the page {page:?} with {reached:?}"), || {
-            let response = HttpRequest::get(&format!("/{root}console/{page}")).send(address);
-            is_right(&response.unwrap().text()).then_some(())
+/// A `varvectl console` process.
+pub(super) struct Console {
+    address: SocketAddr,
+    /// The path of the overview.
+    root: String,
+    _process: Process,
+}
+
+impl Console {
+    pub(super) fn start(ctl: &Ctl, log: &Path) -> Self {
+        let mut command = ctl.command(&["console", "--listen=127.0.0.1:0"]);
+        let process = Process::spawn(&mut command, log.to_owned()).unwrap();
+        let (address, root) = wait_for("the console's URL", || {
+            let output = process.output();
+            let (url, _) = output.split_once("http://")?.1.split_once('\n')?;
+            let (address, root) = url.split_once('/')?;
+            Some((address.parse().ok()?, format!("/{root}console/")))
         });
-    };
+        Self {
+            address,
+            root,
+            _process: process,
+        }
+    }
+
+    /// Reloads a page until it is right, because the console's timeouts are fixed.
+    pub(super) fn wait_for_page(&self, page: &str, is_right: impl Fn(&str) -> bool) -> String {
+        wait_for(&format!("the page {page:?}"), || {
+            let response = HttpRequest::get(&format!("{}{page}", self.root)).send(self.address);
+            Some(response.unwrap().text()).filter(|html| is_right(html))
+        })
+    }
+}
+
+fn check_console(ctl: &Ctl, log: &Path, reached: &[&str]) {
+    let console = Console::start(ctl, log);
     let program = concat!("Varve ", env!("CARGO_PKG_VERSION"));
-    wait_for_page("", &|html| html.matches(program).count() == reached.len());
+    console.wait_for_page("", |html| html.matches(program).count() == reached.len());
     let included = format!("Members included: {}.", reached.join(", "));
-    wait_for_page("watchers", &|html| html.contains(&included));
+    console.wait_for_page("watchers", |html| html.contains(&included));
 }
 
 /// As with forwarded ports, only the endpoints lead to the members.

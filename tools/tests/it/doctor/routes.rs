@@ -1,0 +1,162 @@
+//! Advertised client URLs that lead to another cluster, to a load balancer, or to a frozen member.
+use std::io::{Read as _, Write as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use varve_server::Server;
+use varve_testkit::{PEER_PORT, TIMEOUT, loopback_address};
+
+use super::agreement::Console;
+use super::{TOP, at, relay};
+use crate::diagnosis::{Ctl, builder, endpoint, start};
+
+/// The bytes that clients have sent to a listener.
+#[derive(Clone, Default)]
+struct Recording(Arc<Mutex<Vec<u8>>>);
+
+impl Recording {
+    /// Forwards the connections to `target`, or leaves them without a response.
+    fn start(listener: TcpListener, target: Option<SocketAddr>) -> Self {
+        let recording = Self::default();
+        let shared = recording.clone();
+        std::thread::spawn(move || {
+            for near in listener.incoming().flatten() {
+                let far = target.and_then(|it| TcpStream::connect(it).ok());
+                if let Some(far) = &far {
+                    let (mut from, mut to) = (far.try_clone().unwrap(), near.try_clone().unwrap());
+                    std::thread::spawn(move || {
+                        drop(std::io::copy(&mut from, &mut to));
+                        drop(to.shutdown(Shutdown::Write));
+                    });
+                }
+                let shared = shared.clone();
+                std::thread::spawn(move || shared.record(&near, far.as_ref()));
+            }
+        });
+        recording
+    }
+
+    fn record(&self, mut near: &TcpStream, mut far: Option<&TcpStream>) {
+        let mut buffer = [0; 4096];
+        while let Ok(length @ 1..) = near.read(&mut buffer) {
+            self.0.lock().extend(&buffer[..length]);
+            drop(far.as_mut().map(|far| far.write_all(&buffer[..length])));
+        }
+        drop(far.map(|far| far.shutdown(Shutdown::Write)));
+    }
+
+    fn has(&self, text: &str) -> bool {
+        let recorded = String::from_utf8_lossy(&self.0.lock()).to_lowercase();
+        recorded.contains(text)
+    }
+}
+
+fn listen() -> (TcpListener, String) {
+    let listener = TcpListener::bind((loopback_address(), 0)).unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    (listener, url)
+}
+
+/// The members `a` and `b`, of which `b` advertises `url`.
+fn cluster_where_b_advertises(url: &str) -> Vec<Server> {
+    let second = builder().name("b").flag("advertise-client-urls", url);
+    let servers = Server::start_cluster([builder().name("a"), second]).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    servers
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn credentials_are_not_sent_to_another_cluster() {
+    let ((listener, url), other) = (listen(), start(builder()));
+    let recording = Recording::start(listener, other.client_addr());
+    let servers = cluster_where_b_advertises(&url);
+    Ctl::at(&endpoint(&other)).enable_auth("app");
+    at(&servers[..1]).enable_auth("app");
+    for count in [1, 2] {
+        let root = at(&servers[..count]).user("root");
+        let doctor = root.run(&["doctor"]);
+        assert_eq!(doctor.code, Some(1), "{doctor:?}");
+        let load = root.run(&["load", "--cluster"]);
+        assert_eq!(load.code, Some(i32::from(count == 1)), "{load:?}");
+        for run in [doctor, root.run(&TOP)] {
+            assert!(run.out.contains("leads to a different cluster"), "{run:?}");
+        }
+    }
+    assert!(!recording.has("secret") && !recording.has("authorization"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_tunnel_wins_over_a_local_cluster_with_the_same_ids() {
+    let peer = format!("http://{}:{PEER_PORT}", loopback_address());
+    let clone = || builder().flag("initial-advertise-peer-urls", &peer);
+    let ((listener, url), local) = (listen(), start(clone()));
+    let recording = Recording::start(listener, local.client_addr());
+    let remote = start(clone().flag("advertise-client-urls", url));
+    assert_eq!(local.member_id(), remote.member_id());
+    let (ctl, local_ctl) = (Ctl::at(&endpoint(&remote)), Ctl::at(&endpoint(&local)));
+    ctl.good(&["put", "remote/key", "value"]);
+    local_ctl.good(&["put", "local/key", "value"]);
+    ctl.enable_auth("app");
+    local_ctl.enable_auth("app");
+
+    let root = ctl.user("root");
+    let space = root.good(&["space", "--cluster"]);
+    assert!(
+        space.contains("remote/") && !space.contains("local/"),
+        "{space}"
+    );
+    assert_eq!(root.json(&TOP)["members"][0]["role"], "leader");
+    root.run(&["doctor"]);
+    assert!(!recording.has("secret") && !recording.has("authorization"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn the_console_reports_a_client_url_that_leads_to_another_cluster() {
+    let (other, dir) = (start(builder()), tempfile::tempdir().unwrap());
+    let servers = cluster_where_b_advertises(&other.client_url().to_string());
+    let finding = "The client URL of member b leads to another cluster";
+    let console = Console::start(&at(&servers), &dir.path().join("console"));
+    console.wait_for_page("", |html| html.contains(finding));
+    let doctor = at(&servers).run(&["doctor"]);
+    assert!(doctor.out.contains(finding), "{doctor:?}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn the_console_is_connected_to_one_member_behind_a_load_balancer() {
+    let ((listener, url), dir) = (listen(), tempfile::tempdir().unwrap());
+    let member = |name| builder().name(name).flag("advertise-client-urls", &url);
+    let servers = Server::start_cluster(["a", "b"].map(member)).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    relay(
+        listener,
+        std::iter::repeat(servers[1].client_addr().unwrap()),
+    );
+    let console = Console::start(&Ctl::at(&url), &dir.path().join("console"));
+    let html = console.wait_for_page("", |html| html.contains("b <small>connected"));
+    assert_eq!(html.matches("<small>connected").count(), 1, "{html}");
+    assert!(!html.contains("Metrics for <b>a"), "{html}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_frozen_endpoint_is_not_tried_twice() {
+    let (listener, url) = listen();
+    let recording = Recording::start(listener, None);
+    let servers = cluster_where_b_advertises(&url);
+    let ctl = Ctl::at(&format!("{},{url}", endpoint(&servers[0])));
+    let run = ctl.run(&["load", "--cluster"]);
+    assert!(
+        run.code == Some(1) && run.err.contains("timed out"),
+        "{run:?}"
+    );
+    assert!(!recording.has("/varve/load"));
+}
