@@ -79,7 +79,7 @@ pub(crate) enum Command {
     Undo(Undo),
     /// Write the keys of one revision as JSON lines.
     Export(Export),
-    /// Write the keys of an export, or the deleted keys that `etcd-dump-wal` has recovered.
+    /// Write the keys of an export, or deleted keys that `etcd-dump-wal` has recovered.
     ///
     /// Skips keys that have another value, unconfirmed values, and keys whose lease is gone, unless a
     /// flag includes them. The command can be repeated, and `undo --from FILE` previews it.
