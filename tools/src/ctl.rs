@@ -27,7 +27,7 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _};
 
-use crate::flags::{Invocation, Syntax, hints};
+use crate::flags::{Invocation, Syntax};
 use commands::Cli;
 use context::Context;
 use failure::{Exit, Failure};
@@ -35,6 +35,7 @@ use line::environment::{self, variable};
 use line::parse::complaint;
 use line::suggestion::{Line, connection_flags};
 use output::{Form, tell};
+use varve_settings::hints;
 
 #[cfg(feature = "fuzzing")]
 pub(crate) use keys::txn::fuzz as fuzz_txn;

@@ -1,9 +1,9 @@
 use std::ffi::OsString;
 
 use clap::{ArgMatches, Command, Error};
+use varve_settings::hints::guesses::{GUESSES, PROGRAMS};
+use varve_settings::hints::unused::UNUSED;
 
-use crate::flags::hints::guesses::{GUESSES, PROGRAMS};
-use crate::flags::hints::unused::UNUSED;
 use crate::flags::{Invocation, Syntax, for_parsing};
 
 fn matches(line: &str) -> Result<ArgMatches, Error> {

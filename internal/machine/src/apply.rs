@@ -46,6 +46,3 @@ pub use observer::ApplyObserver;
 pub use outcome::{Applied, OpApplied, TxnApplied};
 pub use snapshot::Image;
 pub use state::{Applier, ApplierParts, LocalOptions};
-pub use stored_cluster::ClusterView;
-pub use txn::{FlatTxn, Level, Op, eval_read_only};
-pub use v2::{changes_v2, has_v2_keys_after, highest_version_after};

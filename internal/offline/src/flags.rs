@@ -5,7 +5,6 @@
 #[cfg(any(test, feature = "fuzzing"))]
 pub mod fuzzing;
 mod lookup;
-pub use varve_settings::time;
 pub mod values;
 
 use std::any::TypeId;
@@ -15,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use clap::error::ErrorKind;
 use clap::{Arg, ArgAction, ArgMatches, Command, Error, Parser};
-pub use varve_settings::hints;
+use varve_settings::hints;
 
 use crate::go_text::go_quoted;
 use lookup::{CommandPath, is_switch};

@@ -15,7 +15,6 @@ use clap::CommandFactory as _;
 use clap::error::ErrorKind;
 
 use crate::console::{Console, report, with_console};
-use crate::flags::hints::guesses;
 use crate::flags::{Invocation, Syntax};
 
 mod archive;
@@ -41,6 +40,7 @@ mod status;
 mod verify;
 
 use args::{Cli, Command, SnapshotCommand, one_file};
+use varve_settings::hints::guesses;
 
 /// Every command and flag.
 pub fn command_line() -> clap::Command {

@@ -4,7 +4,7 @@ use varve_backend::{Bucket, Engine};
 use varve_machine::CompatVersion;
 use varve_machine::StartError;
 use varve_machine::apply::compat::{self, Minor, check_cluster_version, minor};
-use varve_machine::apply::highest_version_after;
+use varve_machine::apply::v2::highest_version_after;
 use varve_mvcc::schema;
 use varve_raftnode::Bootstrapped;
 use varve_raftnode::membership::{Cluster, stored_version};

@@ -2,7 +2,7 @@
 use std::cell::LazyCell;
 use std::ops::Deref;
 
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_mvcc::store::{ReadView, Store};
 use varve_proto::etcdserverpb::compare::CompareTarget;
 use varve_proto::etcdserverpb::range_request::SortTarget;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering::SeqCst;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_mvcc::store::{RangeOptions, Store};
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{Code, Status};

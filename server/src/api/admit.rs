@@ -1,7 +1,7 @@
 //! Admission for gRPC calls: who is charged, and which calls wait at which gate.
 use std::sync::atomic::Ordering;
 
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{Method, RequestCtx, ResponsePermit, Status};

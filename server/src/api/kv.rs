@@ -4,9 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use varve_machine::apply::{
-    Applied, ApplyError, FlatTxn, Op, TxnApplied, eval_read_only, prefetch, quota, range_options,
-};
+use varve_machine::apply::txn::{FlatTxn, Op, eval_read_only};
+use varve_machine::apply::{Applied, ApplyError, TxnApplied, prefetch, quota, range_options};
 use varve_machine::auth::Identity;
 use varve_machine::propose::{ValidTxn, validate};
 use varve_mvcc::store::RangeResult;

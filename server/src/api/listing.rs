@@ -7,7 +7,8 @@
 //! and leaves processor time to others.
 use std::sync::{Arc, Weak};
 
-use varve_machine::apply::{Op, range_options};
+use varve_machine::apply::range_options;
+use varve_machine::apply::txn::Op;
 use varve_mvcc::store::{RangeOptions, ReadView};
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};

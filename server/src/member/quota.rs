@@ -13,7 +13,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use varve_backend::Sizes;
 use varve_machine::apply::quota::{counted_bytes, database_sizes, txn_cost};
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::PutRequest;
 use varve_rpc::{RpcError, Status};

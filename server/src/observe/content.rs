@@ -2,7 +2,7 @@
 use std::fmt::{self, Write as _};
 
 use bytes::Bytes;
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_rpc::{Method, decode};

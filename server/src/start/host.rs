@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use varve_machine::apply::ClusterView;
+use varve_machine::apply::stored_cluster::ClusterView;
 use varve_proto::raftpb::{Message, MessageType};
 use varve_raftnode::transport::{PeerHost, ReceiveError};
 use varve_raftnode::{Node, RequestError};

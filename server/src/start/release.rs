@@ -5,7 +5,7 @@
 //! was not told to be raised can always go back to the etcd that it came from.
 use varve_machine::StartError;
 use varve_machine::apply::compat::{Minor, minor};
-use varve_machine::apply::has_v2_keys_after;
+use varve_machine::apply::v2::has_v2_keys_after;
 use varve_mvcc::schema;
 use varve_state::refusal::{Evidence, decide};
 use varve_state::side_file::{Contents, SideFile};

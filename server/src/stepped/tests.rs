@@ -3,8 +3,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use proptest::prelude::*;
-use varve_machine::apply::FlatTxn;
 use varve_machine::apply::request::RequestKind;
+use varve_machine::apply::txn::FlatTxn;
 use varve_machine::propose::{Proposable, ValidTxn};
 use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::request_op::Request as Inner;

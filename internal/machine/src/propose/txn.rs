@@ -11,8 +11,9 @@ use varve_proto::wire::{len_delimited_size, put_len_delimited_head};
 use super::context::{Context, Rejection};
 use super::requests::{Proposable, Sealed};
 use super::validate;
+use crate::apply::TxnApplied;
 use crate::apply::request::RequestKind;
-use crate::apply::{FlatTxn, Op, TxnApplied};
+use crate::apply::txn::{FlatTxn, Op};
 use crate::auth::Identity;
 
 /// etcd 3.7 decodes 10,000 nested messages. The entry and the innermost request are two, and each level adds two.

@@ -19,7 +19,7 @@ use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_proto::rpc::{Code, RpcError, Status};
 
-use crate::apply::{FlatTxn, Level, Op};
+use crate::apply::txn::{FlatTxn, Level, Op};
 
 /// A Range needs a key and an order that exists.
 pub fn range(request: &RangeRequest) -> Result<(), RpcError> {

@@ -1,5 +1,5 @@
 //! The fuzz target `point_in_time`.
-use super::time::PointInTime;
+use varve_settings::time::PointInTime;
 
 /// The first time whose year has five digits.
 const YEAR_10000_MS: u64 = 253_402_300_800_000;

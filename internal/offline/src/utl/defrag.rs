@@ -3,12 +3,12 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, anyhow};
+use varve_settings::hints::guesses;
 use varve_syntax::human_bytes;
 use varve_vfs::owner;
 
 use super::database::Target;
 use crate::console::Console;
-use crate::flags::hints::guesses;
 
 /// Shortens the database of a member that does not run.
 pub(super) fn run(data_dir: &Path, timeout: Duration, console: &mut Console<'_>) -> Result<()> {

@@ -8,10 +8,11 @@
 //! A request that fails because it had already succeeded before the WAL's first entry looks like the one that
 //! succeeded. So the bounds meet only after a request that would have written again, such as an unconditional put, or the
 //! creation of a key that no longer exists. Until then, the lowest revision yields a [`Guess`].
+use varve_machine::apply::Alarms;
 use varve_machine::apply::access::{Access, identity};
 use varve_machine::apply::entry::{Request, v3_in};
+use varve_machine::apply::txn::{FlatTxn, Level, Op};
 use varve_machine::apply::v2::request_in;
-use varve_machine::apply::{Alarms, FlatTxn, Level, Op};
 use varve_machine::auth::{AuthStore, Identity};
 use varve_mvcc::store::{ReadView, Store};
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;

@@ -1,8 +1,9 @@
 //! Evaluates the writes of a request without running them.
 use varve_machine::StartError;
+use varve_machine::apply::ApplyError;
 use varve_machine::apply::entry::Request;
 use varve_machine::apply::txn::{self, Reader};
-use varve_machine::apply::{ApplyError, FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_mvcc::store::{Comparison, RangeOptions, RangeResult, ReadView};
 use varve_proto::etcdserverpb::DeleteRangeRequest;
 

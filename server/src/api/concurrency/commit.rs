@@ -1,7 +1,8 @@
 //! Transactions that depend on when a key was created.
 
 use bytes::Bytes;
-use varve_machine::apply::{Applied, FlatTxn, TxnApplied, quota};
+use varve_machine::apply::txn::FlatTxn;
+use varve_machine::apply::{Applied, TxnApplied, quota};
 use varve_machine::auth::Identity;
 use varve_machine::propose::ValidTxn;
 use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};

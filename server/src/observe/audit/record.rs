@@ -4,7 +4,7 @@ use std::io::Write as _;
 use bytes::Bytes;
 use varve_archive::{format_time, unix_ms};
 use varve_diagnosis::reports::key_text;
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_proto::authpb::permission;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;

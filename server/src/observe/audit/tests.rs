@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use bytes::Bytes;
 use serde_json::{Value, json};
 use tokio::time::Instant;
-use varve_machine::apply::FlatTxn;
+use varve_machine::apply::txn::FlatTxn;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use varve_proto::prost::Message;

@@ -2,13 +2,13 @@
 //!
 //! Each Varve member samples the revision every second, and rejects a time at which it was not current.
 use serde::Deserialize;
+use varve_settings::time::PointInTime;
 use varve_survey::Preference;
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure};
 use crate::ctl::http::Http;
 use crate::ctl::output::text;
-use crate::flags::time::PointInTime;
 
 /// What a member answers.
 #[derive(Deserialize)]

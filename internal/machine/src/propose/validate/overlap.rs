@@ -14,7 +14,7 @@ use std::ops::Bound;
 use bytes::Bytes;
 use varve_proto::rpc::RpcError;
 
-use crate::apply::{FlatTxn, Op};
+use crate::apply::txn::{FlatTxn, Op};
 
 /// What a list of operations writes.
 #[derive(Default)]

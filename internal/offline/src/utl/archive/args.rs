@@ -4,8 +4,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use clap::{Args, Subcommand};
 use varve_archive::{Archive, Keys, Repository, Target, unix_ms};
-
-use crate::flags::time::PointInTime;
+use varve_settings::time::PointInTime;
 
 #[derive(Debug, Subcommand)]
 pub enum ArchiveCommand {

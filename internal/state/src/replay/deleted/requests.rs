@@ -2,7 +2,7 @@
 use bytes::Bytes;
 use varve_backend::{Direction, KeyRange};
 use varve_machine::apply::entry::v3_in;
-use varve_machine::apply::{FlatTxn, Op};
+use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_mvcc::store::RangeOptions;
 use varve_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest};

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail, ensure};
 use varve_archive::{Archive, Chain, Keys, Repository, Target, unix_ms};
 use varve_mvcc::store::Store;
+use varve_settings::time::PointInTime;
 use varve_state::database::{Database, EngineOptions};
 use varve_state::trial_restore;
 use varve_vfs::RealFs;
@@ -16,7 +17,6 @@ use varve_vfs::RealFs;
 use super::args::UndoArgs;
 use super::state::{Extractor, Sources, State, warn};
 use crate::ctl::failure::{Exit, Failure};
-use crate::flags::time::PointInTime;
 
 /// After a signal, the replay thread may still create files while the directory is being removed.
 const REMOVAL_ATTEMPTS: usize = 100;

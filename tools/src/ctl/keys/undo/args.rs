@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, value_parser};
+use varve_settings::time::PointInTime;
 
 use super::files::is_stored;
 use super::filter::Filter;
 use super::options::WriteFlags;
 use crate::ctl::failure::Failure;
 use crate::dump_wal::ReplayFlags;
-use crate::flags::time::PointInTime;
 use crate::flags::values::duration;
 
 #[derive(Debug, Args)]
