@@ -14,6 +14,7 @@ const IDENTIFY_PATH: &str = "/varve/watchers?member=0";
 pub(crate) const TIMED_OUT: &str =
     "request timed out; check that the member is running and reachable";
 pub(crate) const ONLY_LOOPBACK: &str = "it advertises only loopback URLs, which may lead to another cluster from here; add it to --endpoints";
+const BESIDE_TWIN: &str = "another member's URL leads to a different cluster with the same IDs, so its URL may too; add it to --endpoints";
 
 /// The outcome of an anonymous probe of a URL.
 #[derive(Debug)]
@@ -28,7 +29,7 @@ impl Survey<'_> {
     /// Decides whether `url` may receive credentials. Every request with credentials to an advertised URL must follow this.
     ///
     /// The user's endpoints always may. Another URL may unless its server is not one of the roster's members, it does not
-    /// respond in time, or it is a loopback URL of a host that is behind a tunnel.
+    /// respond in time, it is a loopback URL of a host that is behind a tunnel, or the cluster has a twin.
     pub async fn admit(&self, url: &str, roster: &Roster) -> Admission {
         if self.is_endpoint(url) {
             return Admission {
@@ -39,6 +40,8 @@ impl Survey<'_> {
         let mut admission = self.inspect(url, roster).await;
         if admission.verdict.is_ok() && !roster.may_follow(url) {
             admission.verdict = Err(Failure::new(Cause::OutOfReach, ONLY_LOOPBACK));
+        } else if admission.verdict.is_ok() && roster.has_twin {
+            admission.verdict = Err(Failure::new(Cause::OutOfReach, BESIDE_TWIN));
         }
         admission
     }

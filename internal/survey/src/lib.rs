@@ -21,7 +21,8 @@ pub mod probe;
 mod roster;
 mod survey;
 mod transport;
-pub mod urls;
+pub mod twins;
+mod urls;
 
 pub use admit::{Admission, server_id};
 pub use ask::{Response, Responses};

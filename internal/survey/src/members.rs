@@ -7,15 +7,14 @@ use varve_client::proto::etcdserverpb::{Member, MemberListResponse, StatusRespon
 use varve_diagnosis::failure::{Cause, Failure, plain};
 use varve_diagnosis::{Examined, Metrics, is_quorum_loss_unproven, name_of};
 
-use crate::admit::{check_sender, leads_to, server_id};
+use crate::admit::check_sender;
 use crate::clients::Clients;
 use crate::probe::{self, proves_quorum, request_failure};
 use crate::roster::Roster;
 use crate::survey::{Preference, Survey};
 use crate::transport::Reply;
+use crate::twins::{is_same_process, twin};
 use crate::urls::{address, advertises, is_in_process, is_local, is_shared, own_urls};
-
-const PROCESS_START: &str = "process_start_time_seconds";
 
 /// What one member reports about itself.
 #[derive(Debug)]
@@ -118,7 +117,8 @@ impl Survey<'_> {
     pub async fn members(&self, list: &MemberListResponse) -> Vec<Seen> {
         let endpoints = self.endpoints.iter();
         let samples = join_all(endpoints.map(|url| self.sample(url, self.clients_at(url)))).await;
-        let roster = roster_of(list, &samples);
+        let mut roster = roster_of(list, &samples);
+        Box::pin(self.compare_routes(&mut roster)).await;
         let members = list.members.iter();
         let mut seen = join_all(members.map(|it| self.member(it, &roster, &samples))).await;
         Box::pin(self.confirm_quorum_loss(&mut seen)).await;
@@ -138,8 +138,12 @@ impl Survey<'_> {
         let sample = if is_connected {
             samples.first()
         } else {
-            let advertised = own().find(|it| advertises(member, &it.url));
-            advertised.or_else(|| own().next())
+            // An endpoint that several members advertise is a load balancer.
+            own().min_by_key(|it| {
+                let owners = roster.list.members.iter();
+                let owners = owners.filter(|owner| advertises(owner, &it.url));
+                (owners.count() > 1, !advertises(member, &it.url))
+            })
         };
         let Some(sample) = sample else {
             return Box::pin(self.at_client_urls(member, roster, samples)).await;
@@ -200,7 +204,7 @@ impl Survey<'_> {
         best.unwrap_or_else(|| failed(Failure::new(Cause::Refused, "no client URLs published")))
     }
 
-    /// Finds a client URL that seems to lead to the server that an endpoint has reached. Sends no credentials.
+    /// Finds a client URL that is proven to lead to the server that an endpoint has reached. Sends no credentials.
     async fn check_client_urls<'a>(
         &self,
         seen: &'a Seen,
@@ -209,7 +213,7 @@ impl Survey<'_> {
         let mut failures = Vec::new();
         for url in self.client_urls(&seen.member, roster)? {
             match self.check_client_url(url, seen, roster).await {
-                Ok(()) => return Ok(Some(url)),
+                Ok(is_proven) => return Ok(is_proven.then_some(url)),
                 Err(why) => failures.push(why),
             }
         }
@@ -222,22 +226,15 @@ impl Survey<'_> {
         url: &str,
         seen: &Seen,
         roster: &Roster,
-    ) -> Result<(), Failure> {
+    ) -> Result<bool, Failure> {
         let (dialed, admission) = join(self.dial(url), self.inspect(url, roster)).await;
         first_failure(dialed, admission.verdict)?;
         check_sender(&seen.member, roster.cluster_id(), admission.sender)?;
-        // Separate clusters with the same flags have the same IDs.
         let metrics = self.public_metrics(url).await?;
-        let starts = metrics
-            .sum(PROCESS_START)
-            .zip(seen.metrics.sum(PROCESS_START));
-        if server_id(&metrics) == Some(seen.member.id)
-            && starts.is_some_and(|(theirs, ours)| theirs.total_cmp(&ours).is_ne())
-        {
-            let target = "a different cluster, which has the same IDs";
-            return Err(leads_to(Cause::OtherCluster, target));
+        match is_same_process(&metrics, &seen.metrics) {
+            Some(false) => Err(twin()),
+            proof => Ok(proof.is_some()),
         }
-        Ok(())
     }
 
     /// If a linearizable read succeeds, the members that seemed to cost the quorum may only be out of reach.

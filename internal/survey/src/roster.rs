@@ -39,6 +39,10 @@ pub struct Roster {
     unidentified: Vec<(String, String)>,
     /// The unidentified endpoints that accepted no request in time.
     pub(crate) timed_out: Vec<String>,
+    /// Whether a member's URL leads to another process with its IDs.
+    pub(crate) has_twin: bool,
+    /// Whether a member's loopback URL leads to the same process as its endpoint.
+    pub(crate) reaches_loopback: bool,
 }
 
 impl Roster {
@@ -128,11 +132,12 @@ impl Roster {
 
     /// Whether an endpoint shows that the members' loopback URLs refer to this host.
     pub(crate) fn is_on_this_host(&self) -> bool {
-        self.list.members.iter().any(|member| {
-            let unidentified = self.unidentified.iter().map(|(url, _)| url);
-            let mut endpoints = unidentified.chain(self.endpoints_of(member));
-            endpoints.any(|url| is_on_this_host(member, url))
-        })
+        self.reaches_loopback
+            || self.list.members.iter().any(|member| {
+                let unidentified = self.unidentified.iter().map(|(url, _)| url);
+                let mut endpoints = unidentified.chain(self.endpoints_of(member));
+                endpoints.any(|url| is_on_this_host(member, url))
+            })
     }
 
     /// Whether an advertised URL has the same meaning here as on its member's host.
@@ -163,6 +168,7 @@ impl Survey<'_> {
             }
             roster.add_endpoint(url.clone(), list.map_err(|it| it.text));
         }
+        Box::pin(self.compare_routes(&mut roster)).await;
         roster
     }
 

@@ -56,7 +56,11 @@ pub fn own_urls<'a>(
 }
 
 fn normalized(url: &str) -> String {
-    address(url).replace("localhost:", "127.0.0.1:")
+    let address = address(url);
+    match address.rsplit_once(':') {
+        Some(("localhost" | "0.0.0.0" | "[::]" | "[::1]", port)) => format!("127.0.0.1:{port}"),
+        _ => address,
+    }
 }
 
 /// Whether the URL leads to the host that uses it.
@@ -81,6 +85,18 @@ pub(crate) fn is_on_this_host(member: &Member, endpoint: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_name_for_this_host_is_no_tunnel() {
+        let member = Member {
+            client_urls: vec!["http://0.0.0.0:2379".to_owned()],
+            ..Member::default()
+        };
+        for host in ["localhost", "127.0.0.1", "[::1]"] {
+            assert!(is_on_this_host(&member, &format!("{host}:2379")), "{host}");
+        }
+        assert!(!is_on_this_host(&member, "127.0.0.1:12379"));
+    }
 
     #[test]
     fn a_url_without_a_scheme_is_plaintext() {

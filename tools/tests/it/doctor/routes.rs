@@ -160,3 +160,33 @@ fn a_frozen_endpoint_is_not_tried_twice() {
     );
     assert!(!recording.has("/varve/load"));
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_load_balancer_does_not_hide_the_members_own_endpoints() {
+    let (listener, url) = listen();
+    let member = |name| builder().name(name).flag("advertise-client-urls", &url);
+    let servers = Server::start_cluster(["a", "b"].map(member)).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let addresses = [0, 1].map(|seat| servers[seat].client_addr().unwrap());
+    relay(listener, addresses.into_iter().cycle());
+    let endpoints = [url, endpoint(&servers[0]), endpoint(&servers[1])];
+    for _ in 0..3 {
+        let run = Ctl::at(&endpoints.join(",")).run(&TOP);
+        assert!(!run.out.contains("another member"), "{run:?}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_forwarder_on_the_members_host_is_no_tunnel() {
+    let servers = Server::start_cluster(["a", "b"].map(|name| builder().name(name))).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    let (listener, url) = listen();
+    Recording::start(listener, servers[0].client_addr());
+    Ctl::at(&url).good(&["load", "--cluster"]);
+}

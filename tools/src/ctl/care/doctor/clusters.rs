@@ -148,7 +148,8 @@ impl Servers {
         }
         let mut targets = servers.add(targets).await;
 
-        let roster = servers.roster();
+        let mut roster = servers.roster();
+        Box::pin(survey.compare_routes(&mut roster)).await;
         let lists = servers.views.iter().map(|view| &view.members);
         let advertised = lists
             .flat_map(|list| {
