@@ -10,22 +10,20 @@ use crate::member::core::Core;
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) async fn run(core: Arc<Core>) {
-    let mut verdict = core.fence().subscribe();
-    remove_rejected_learners(&core).await;
-    while verdict.wait_for(Option::is_some).await.is_ok() {
-        publish(&core, true);
-        tracing::error!(
-            advice = advice::SCRUB_DIFFERS.text,
-            advice_code = advice::SCRUB_DIFFERS.code,
-            "this member's data differs from a quorum's; it keeps its vote, but serves no clients and no snapshots"
-        );
-        drop(verdict.wait_for(Option::is_none).await);
-        publish(&core, false);
-        tracing::info!(
-            on_terminal = tracing::field::Empty,
-            "this member is no longer outvoted, and serves clients again"
-        );
-        remove_rejected_learners(&core).await;
+    let (mut verdict, mut was_fenced) = (core.fence().subscribe(), false);
+    loop {
+        let is_fenced = verdict.borrow_and_update().is_some();
+        // The start has fenced the node, and a forced start may have ended that verdict already.
+        core.node().set_fenced(is_fenced);
+        if is_fenced != std::mem::replace(&mut was_fenced, is_fenced) {
+            publish(&core, is_fenced);
+        }
+        if !is_fenced {
+            remove_rejected_learners(&core).await;
+        }
+        if verdict.changed().await.is_err() {
+            return;
+        }
     }
 }
 
@@ -56,8 +54,19 @@ async fn remove_rejected_learners(core: &Core) {
 }
 
 fn publish(core: &Core, is_fenced: bool) {
-    core.node().set_fenced(is_fenced);
     core.metrics().faults().outvoted.set(is_fenced.into());
     let count = |pauses: &mut u32| *pauses = if is_fenced { *pauses + 1 } else { *pauses - 1 };
     core.pauses().send_modify(count);
+    if is_fenced {
+        tracing::error!(
+            advice = advice::SCRUB_DIFFERS.text,
+            advice_code = advice::SCRUB_DIFFERS.code,
+            "this member's data differs from a quorum's; it keeps its vote, but serves no clients and no snapshots"
+        );
+    } else {
+        tracing::info!(
+            on_terminal = tracing::field::Empty,
+            "this member is no longer outvoted, and serves clients again"
+        );
+    }
 }

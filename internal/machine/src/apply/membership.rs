@@ -130,7 +130,10 @@ impl Applier {
         rows.push(conf_state_row(&cluster));
         self.parts.cluster.write().clone_from(&cluster);
         self.write(entry, |txn| stored_cluster::write(txn, rows));
+        let followed_log = !self.parts.observer.departs_from_log();
         self.parts.observer.membership_changed(&cluster);
+        // Otherwise a start without the database would replay the log.
+        self.snapshot_wanted |= followed_log && self.parts.observer.departs_from_log();
         log_change(&effect, cluster.local_id);
         self.parts.waiters.complete(change.id, Ok(Applied::Empty));
         Ok(())

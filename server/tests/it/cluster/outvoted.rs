@@ -287,6 +287,30 @@ fn an_outvoted_leader_keeps_only_its_vote_until_the_others_are_removed() {
 }
 
 #[test]
+fn a_forced_outvoted_member_passes_its_data_on_and_never_replays_the_log() {
+    let mut group = cluster(3, &["--backend=btree", "--auto-repair=false"]);
+    forge(&mut group, 2);
+    assert_alerts(&group, 2, "--auto-repair is off");
+    for seat in [0, 1, 2] {
+        group.seats[seat].kill();
+    }
+    group.seats[2].flags.push("--force-new-cluster".into());
+    group.restart(2);
+    let joiner = group.add_seat(binary());
+    let url = group.seats[joiner].peer_url();
+    group.ctl_at_last(&[2], &["member", "add", "m3", "--peer-urls", &url]);
+    group.start(joiner, &[2, joiner], "existing");
+    group.wait_healthy(joiner);
+    assert_eq!(value(&group, joiner, "account"), FORGED);
+
+    group.seats[joiner].stop();
+    group.seats[2].stop();
+    group.seats[2].flags.pop();
+    std::fs::remove_file(group.seats[2].data_dir.join("member/snap/db")).unwrap();
+    super::repair::failed_start(&mut group, 2);
+}
+
+#[test]
 fn keeping_the_outvoted_data_removes_the_learners() {
     let mut group = cluster(3, &["--backend=btree", "--auto-repair=false"]);
     forge(&mut group, 2);
