@@ -375,3 +375,22 @@ fn a_force_in_shared_settings_does_not_split_the_cluster() {
     assert!(!group.seats[1].wait_end().success());
     assert_eq!(logged(&group, 1, "has removed this member"), 1);
 }
+
+#[test]
+fn members_that_are_forced_together_do_not_split_the_cluster() {
+    let mut group = group(vec![binary(); 3]);
+    group.start_all();
+    for seat in ALL {
+        group.seats[seat].kill();
+        group.seats[seat].flags = vec!["--force-new-cluster".into()];
+    }
+    for seat in ALL {
+        group.start(seat, &ALL, "new");
+    }
+    wait_for("two refusals", || {
+        let ended = ALL
+            .into_iter()
+            .filter(|seat| group.seats[*seat].has_ended());
+        (ended.count() >= 2).then_some(())
+    });
+}

@@ -6,6 +6,7 @@
 mod quorum;
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use varve_machine::StartError;
 use varve_state::StartAdvice as _;
@@ -19,6 +20,9 @@ use super::Repair;
 use super::survey::Network;
 use crate::seeded::RecoveryBug;
 use crate::start::advice;
+
+/// How long a member that was just forced may serve its peers before it has applied their removal.
+const REMOVAL_TIME: Duration = Duration::from_secs(1);
 
 impl Repair<'_> {
     /// # Errors
@@ -38,12 +42,22 @@ impl Repair<'_> {
         };
         let members = found.latest_members();
         let others = members.members().filter(|member| member.id != id);
-        let mut peers: Vec<_> = others.map(|member| member.peer_urls.clone()).collect();
-        if peers.is_empty() {
+        let others: Vec<_> = others.map(|member| member.peer_urls.clone()).collect();
+        if others.is_empty() {
             return Ok(());
         }
-        peers.extend(self.peers_of(&found));
-        let responses = Responses::collect(network, cluster_id, peers);
+        let peers = others
+            .iter()
+            .cloned()
+            .chain(self.peers_of(&found))
+            .collect::<Vec<_>>();
+        let mut responses = Responses::collect(network, cluster_id, peers.clone());
+        let is_undecided =
+            responses.quorum_without(id, asker).is_none() && responses.starting(&others).is_none();
+        if asker == Asker::Member && is_undecided && responses.has_running() {
+            network.pause(REMOVAL_TIME);
+            responses = Responses::collect(network, cluster_id, peers);
+        }
         // A member that knows of its removal has left in order, so forcing it is deliberate.
         let remover = responses.remover_of(id).filter(|_| !members.is_removed(id));
         let what = if let Some(url) = responses.quorum_without(id, asker) {
@@ -53,6 +67,10 @@ impl Repair<'_> {
         } else if let Some(url) = remover {
             format!(
                 "force-new-cluster is set, but {url} has removed this member, and continues the cluster without it"
+            )
+        } else if let Some(url) = responses.starting(&others) {
+            format!(
+                "force-new-cluster is set, but {url} is starting too, and may have the same setting"
             )
         } else {
             return Ok(());

@@ -221,6 +221,10 @@ pub(crate) async fn listed_as(members: &[Member], urls: &[String]) -> Option<Mem
 }
 
 impl Network for HttpNetwork<'_> {
+    fn pause(&self, duration: Duration) {
+        self.block_on(async { tokio::time::sleep(duration).await });
+    }
+
     fn announce(&self, early: Early) {
         self.early.set(early);
     }

@@ -26,6 +26,9 @@ pub(crate) trait Network {
         Heard::default()
     }
 
+    /// Waits, and responds to the peers meanwhile.
+    fn pause(&self, _duration: Duration) {}
+
     /// Asks each peer, at the first of its URLs that responds, for its history up to `commit`.
     fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response>;
 

@@ -64,6 +64,19 @@ impl Responses {
         Some(&self.running().find(has_removed)?.url)
     }
 
+    /// The URL of one of `members` that is at the beginning of its start, and so may be forced too.
+    pub(super) fn starting<'a>(&self, members: &'a [Vec<String>]) -> Option<&'a String> {
+        let is_starting = |urls: &&Vec<String>| {
+            let mut all = self.all.iter();
+            all.any(|it| matches!(it, (asked, Response::Early(Early::Unknown)) if asked == *urls))
+        };
+        members.iter().find(is_starting)?.first()
+    }
+
+    pub(super) fn has_running(&self) -> bool {
+        self.running().next().is_some()
+    }
+
     fn ask(&mut self, network: &dyn Network, mut peers: Vec<Vec<String>>) {
         let mut asked: BTreeSet<_> = self.all.iter().map(|(urls, _)| urls.clone()).collect();
         peers.retain(|urls| !urls.is_empty() && asked.insert(urls.clone()));
