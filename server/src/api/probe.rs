@@ -47,7 +47,7 @@ impl Probe for CoreProbe {
     }
 
     fn is_auth_enabled(&self) -> bool {
-        self.core.auth().is_enabled()
+        self.core.auth().is_enabled() || self.core.awaits_auth()
     }
 
     fn cluster_version(&self) -> Option<String> {

@@ -47,6 +47,7 @@ pub(crate) struct DryRun {
     pub(crate) summary: String,
     btree_file: Option<PathBuf>,
     pub(crate) has_alarm: bool,
+    pub(crate) is_auth_enabled: bool,
     pub(crate) database: Database,
     /// The size that counts against the quota.
     pub(crate) database_bytes: u64,
@@ -104,7 +105,8 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         StoreOptions::default(),
     )?;
     let (cluster, has_undecided_change) = replay_membership(&stored)?;
-    let found = DryRun {
+    let mut found = DryRun {
+        is_auth_enabled: false,
         cluster,
         has_undecided_change,
         summary,
@@ -114,7 +116,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         database_bytes: database_bytes.get(),
     };
     replica::refuse_removed(&found.cluster)?;
-    replica::assemble(
+    let replica = replica::assemble(
         stored,
         config,
         &Arc::new(Metrics::new(config)),
@@ -127,6 +129,7 @@ pub(crate) fn run(config: &mut Config, dir: &DataDir) -> Result<DryRun, StartErr
         Arc::new(|| SystemTime::now().into()),
         Seeded::default(),
     )?;
+    found.is_auth_enabled = replica.auth.is_enabled();
     Ok(found)
 }
 

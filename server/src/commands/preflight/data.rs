@@ -15,6 +15,7 @@ use varve_vfs::RealFs;
 use super::releases;
 use super::report::Report;
 use crate::config::{Config, EngineKind};
+use crate::member::core::AWAITS_AUTH;
 use crate::start::dry_run::{self, DryRun};
 
 /// A running member may be halfway through a write or purge, so a failure must repeat to count.
@@ -38,6 +39,9 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
         (Ok(Some(plan)), None) => report.warning(format!("a start would {plan}")),
         (Ok(None), Some(cause)) => report.error(cause),
         (Ok(None), None) => {}
+    }
+    if config.require_auth && found.as_ref().is_some_and(|it| !it.is_auth_enabled) {
+        report.error(AWAITS_AUTH);
     }
     found
 }

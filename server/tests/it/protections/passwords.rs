@@ -1,8 +1,9 @@
 //! A member that is asked for password authentication serves no data without it.
 use varve_testkit::{CLIENT_PORT, HttpRequest};
 
-use super::accepted;
+use super::{Settings, accepted};
 use crate::harness::{Member, scratch};
+use crate::preflight::expect;
 
 #[test]
 fn names_for_password_authentication_imply_the_flag() {
@@ -12,6 +13,10 @@ fn names_for_password_authentication_imply_the_flag() {
         "ETCD_ROOT_PASSWORD_FILE=/run/x",
         "ETCD_ENABLE_AUTH=yes",
         "ETCD_AUTH=true",
+        "ETCD_ROOT_PASSWORD=--x",
+        "ETCD_ADMIN_PASSWORD=x",
+        "ETCD_BASIC_AUTH=on",
+        "ETCD_AUTH_MODE=password",
         "ETCD_DISABLE_AUTH=false",
     ] {
         assert!(accepted(variable, "").require_auth, "{variable}");
@@ -63,4 +68,17 @@ fn data_is_refused_until_authentication_is_enabled() {
         serde_json::from_str(&post("/v3/auth/authenticate", root).1).unwrap();
     let token = login["token"].as_str();
     assert_eq!(call("POST", "/v3/kv/put", token, key).0, 200);
+}
+
+#[test]
+fn preflight_fails_before_a_restart_would_stop_serving_keys() {
+    let dir = scratch();
+    let member = Member::new(dir.path());
+    member.start().stop();
+    let words = format!(
+        "ETCD_ROOT_PASSWORD=x --data-dir={}",
+        member.data_dir.display()
+    );
+    let mut preflight = Settings::new(&words, "").command(dir.path(), &["preflight", "--offline"]);
+    expect(&mut preflight, 1, "serves no keys until authentication");
 }
