@@ -223,6 +223,12 @@ impl<'a> Invocation<'a> {
             .any(|(flag, _)| flag.get_long() == Some(name))
     }
 
+    /// Whether the switch with this long name has been turned on.
+    pub fn is_on(&self, name: &str) -> bool {
+        let mut flags = self.flags.iter();
+        flags.any(|(flag, value)| flag.get_long() == Some(name) && value == "true")
+    }
+
     /// Whether the invocation prints help or the version instead of running a command.
     pub fn is_help(&self) -> bool {
         self.builtin.is_some() || self.path.leaf().has_subcommands()

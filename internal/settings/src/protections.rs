@@ -24,6 +24,7 @@ use crate::flags::{Flags, declaration};
 pub use crate::request::{Protection, Side};
 use crate::request::{Request, Source, Subject, has_tls_url};
 use crate::syntax::{Kind, items};
+use words::Words;
 
 /// Fails on the first request that is not in effect. Call it after the shorthands are expanded.
 pub fn check(flags: &Flags) -> Result<(), ConfigError> {
@@ -55,13 +56,20 @@ pub fn ignored(
         let is_other = other_files
             .iter()
             .any(|file| values::is_or_contains(value, file));
+        let words = request.words();
+        let is_for_listener = |protection| {
+            words.has("listen* proxy trust*")
+                || words.has("client*") && matches!(protection, Protection::Authentication(_))
+        };
         let protection = match request.subject {
             Subject::Setting("listen-client-urls") if has_tls_url(value) => {
                 Protection::Tls(Side::Clients)
             }
             Subject::Setting("certs-dir") => Protection::Authentication(Side::Clients),
             Subject::Setting("tls-min-version") if value.ends_with('3') => Protection::Tls13,
-            Subject::Implied(_) | Subject::Contents(_) if is_other => return None,
+            Subject::Implied(it) | Subject::Contents(it) if is_other && !is_for_listener(it) => {
+                return None;
+            }
             Subject::Contents(_) if values::is_used(flags, value) => return None,
             subject => subject.protection()?,
         };
@@ -127,6 +135,13 @@ impl Flags {
     }
 }
 
+impl Request {
+    fn words(&self) -> Words {
+        let (Source::Flag(name) | Source::Variable(name) | Source::Key(name)) = &self.source;
+        Words::of(name)
+    }
+}
+
 fn is_in_effect(request: &Request, flags: &Flags) -> bool {
     let value = request.value.as_str().trim();
     match request.subject {
@@ -139,7 +154,9 @@ fn is_in_effect(request: &Request, flags: &Flags) -> bool {
         },
         // A directory of certificates can be for the other side alone.
         Subject::Implied(Protection::Tls(_))
-            if Path::new(value).is_dir() && values::is_used(flags, value) =>
+            if Path::new(value).is_dir()
+                && values::is_used(flags, value)
+                && !request.words().has("client*") =>
         {
             true
         }

@@ -26,7 +26,6 @@ pub(super) fn protection(value: &str, side: Side) -> Option<Protection> {
             of_keys_and_certificates(&text, side).or_else(|| of_configuration(&text))
         }
         _ => match &*value.to_ascii_lowercase() {
-            "tls1.3" | "tlsv1.3" => Some(Protection::Tls13),
             "mtls" | "mutual" => Some(Protection::Authentication(side)),
             _ => of_keys_and_certificates(value, side),
         },

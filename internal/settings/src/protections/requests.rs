@@ -10,10 +10,10 @@ use super::{contents, names};
 use crate::flags::declaration;
 use crate::request::{Protection, Request, Side, Source, Subject, is_off, is_protection};
 use crate::syntax::items;
-use crate::{argv, variables};
+use crate::variables;
 
-/// Flatcar's unit for etcd always names this directory, in ETCD_SSL_DIR.
-const SYSTEM_ROOTS: &str = "/etc/ssl/certs";
+/// Flatcar's unit for etcd always sets this.
+const FLATCAR_ROOTS: (&str, &str) = ("ETCD_SSL_DIR", "/etc/ssl/certs");
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
 pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
@@ -43,18 +43,13 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
         let subjects = match names::of_variable(name) {
             Some(setting) if variables::is_for_script(&setting.name, value) => continue,
             Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
-            None if is_service_link(rest, value) || value == SYSTEM_ROOTS => continue,
-            // Some units expand a variable such as ETCD_OPTS into arguments.
-            None if value.trim_start().starts_with('-') => {
-                let words: Vec<_> = value.split_whitespace().map(str::to_owned).collect();
-                let of_value = of_flags(&argv::typed(&words).args).into_iter();
-                requests.extend(of_value.map(|request| Request {
-                    source: source(),
-                    ..request
-                }));
+            None if is_service_link(rest, value) || (&**name, &**value) == FLATCAR_ROOTS => {
                 continue;
             }
-            None => of_unknown(rest, Side::Clients, value),
+            None => {
+                requests.extend(of_arguments(&source(), value));
+                of_unknown(rest, Side::Clients, value)
+            }
         };
         // Scripts for etcd have names like ETCD_CERT_DIR for the files that they pass with etcd's flags.
         let is_for_varve = has_host || !name.starts_with("ETCD_");
@@ -80,7 +75,10 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
         let exact = names::of_key(path);
         let mut subjects = match exact {
             Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
-            None => of_unknown_key(path, value),
+            None => {
+                requests.extend(of_arguments(&Source::Key(path.clone()), value));
+                of_unknown_key(path, value)
+            }
         };
         // A key that has lost its indentation may belong to either side.
         if follows_peer_block && exact.is_none() && !path.contains('.') {
@@ -99,8 +97,34 @@ pub fn of_client_variable(name: &str, value: &str) -> Vec<Protection> {
     if is_service_link(name, value) {
         return Vec::new();
     }
+    let arguments = of_arguments(&Source::Variable(name.to_owned()), value).into_iter();
     let subjects = of_unknown(name, Side::Clients, value).into_iter();
+    let subjects = subjects.chain(arguments.map(|request| request.subject));
     subjects.filter_map(Subject::protection).collect()
+}
+
+/// The requests of the flags in a value. Some units expand a variable such as ETCD_OPTS into arguments.
+fn of_arguments(source: &Source, value: &str) -> Vec<Request> {
+    let value = value.replace(",--", " --").replace(['"', '\'', '\\'], "");
+    let mut words = value.split_whitespace().peekable();
+    let mut requests = Vec::new();
+    while let Some(word) = words.next() {
+        let flag = word.strip_prefix("--");
+        let Some(flag) = flag.filter(|it| it.starts_with(char::is_alphabetic)) else {
+            continue;
+        };
+        let (name, value) = flag.split_once('=').unwrap_or_else(|| {
+            let next = words.next_if(|next| !next.starts_with('-'));
+            (flag, next.unwrap_or("true"))
+        });
+        let subjects = match declaration(name) {
+            Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
+            None => of_unknown(name, Side::Clients, value),
+        };
+        let request = |subject| Request::new(source.clone(), subject, value);
+        requests.extend(subjects.into_iter().map(request));
+    }
+    requests
 }
 
 /// The request of a setting's own name.
@@ -152,9 +176,20 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     } else {
         Vec::new()
     };
-    if value == "1.3" && words.has("*tls* *ssl*") && !words.has("max*") {
+    let is_switch =
+        ["1", "enabled", "on", "password", "true", "yes"].contains(&&*value.to_ascii_lowercase());
+    if is_on && is_switch && words.has("auth authentication password* rbac") && !words.has_caller()
+    {
+        implied.push(Protection::Passwords);
+    }
+    if matches!(value, "1.3" | "TLS1.3" | "TLSv1.3")
+        && words.has("*tls* *ssl*")
+        && !words.has("max*")
+    {
         implied.push(Protection::Tls13);
     }
+    // Scripts also have switches and timeouts for joining.
+    implied.retain(|it| *it != Protection::Join || value.contains(':'));
     // CLIENT_CA_FILE is close to CLIENT_CRL_FILE, but its words are more telling.
     let is_contradicted = |name: &str| {
         let mut specific = implied

@@ -4,6 +4,8 @@
 
 use crate::request::{Protection, Side};
 
+const TLS: &str = "*tls* ssl* *ssl *cert* *crt* x509* https pki pem secure security";
+
 /// The words of a name, in lower case.
 pub(super) struct Words(Vec<String>);
 
@@ -46,9 +48,14 @@ impl Words {
         }
     }
 
+    /// Whether the name speaks of callers or their certificates.
+    pub(super) fn has_caller(&self) -> bool {
+        self.has(TLS) || self.has("*client* *peer*")
+    }
+
     /// Whether the name says that a true value turns something off.
     pub(super) fn is_negated(&self) -> bool {
-        self.has("disable* no none without")
+        self.has("disable* empty no none without")
     }
 
     /// The protections that these words ask for on `side`, the most specific first.
@@ -57,8 +64,7 @@ impl Words {
         if self.has("insecure skip") || self.is_negated() && self.has("*verif*") {
             return Vec::new();
         }
-        let is_tls = self.has("*tls* ssl* *ssl *cert* *crt* x509* https pki pem secure security");
-        let is_caller = is_tls || self.has("*client* *peer*");
+        let (is_tls, is_caller) = (self.has(TLS), self.has_caller());
         let is_key = self.has("*key*") && !self.has("access api secret");
         let is_login = self.has("pass* user* token*");
         let is_allowed = self.has("*allow* permit* restrict* whitelist*");
@@ -77,13 +83,13 @@ impl Words {
                     && !is_key
                     && !self.has("replica")
                     || self.has("trust* mtls* mutual*")
-                    || is_tls && self.has("root*") && !is_key
+                    || self.has("*cert* *crt* pem") && self.has("root*") && !is_key
                     || self.has("*client*") && self.has("*cert*") && self.has("enable* use")
                     || self.has("*auth* *verif* *requir* validat*") && is_caller && !is_login,
                 Protection::Authentication(side),
             ),
             (
-                self.has("root*") && self.has("*pass* pwd")
+                self.has("admin* root*") && self.has("*pass* pwd")
                     || self.has("auth authentication rbac")
                         && !is_caller
                         && (self.0.len() == 1 || self.has("disable* enable* none require* use")),
@@ -98,7 +104,9 @@ impl Words {
             (self.has("cipher*"), Protection::CipherSuites),
             (is_tls || is_encrypted && is_caller, Protection::Tls(side)),
             (
-                is_encrypted && !is_caller || is_key && self.has("age *archiv* backup*"),
+                is_encrypted && !is_caller
+                    || self.has("age") && self.has("recipient*")
+                    || is_key && self.has("age *archiv* backup*"),
                 Protection::ArchiveEncryption,
             ),
             (self.has("*audit*"), Protection::AuditLog),

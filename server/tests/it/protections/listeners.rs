@@ -273,6 +273,12 @@ fn the_grpc_proxy_refuses_a_variable_unless_its_flags_provide_the_protection() {
             "--cert-file",
             CERT,
         ),
+        (
+            "ETCD_CLIENT_CA_FILE=ca --cacert=ca",
+            CERT,
+            "--trusted-ca-file",
+            &mtls,
+        ),
         ("ETCD_TRUSTED_CA_FILE=ca", CERT, "--trusted-ca-file", &mtls),
         (
             "ETCD_CLIENT_CERT_AUTH=true",

@@ -105,7 +105,6 @@ fn a_file_shows_its_purpose_whatever_its_variable_or_key_is_called() {
             ARCHIVE,
             "--archive-key-file=k",
         ),
-        ("TLS1.3".to_owned(), TLS, "--tls-min-version=TLS1.3"),
     ] {
         needs(&format!("ETCD_THING={path}"), base, cure);
     }
@@ -191,11 +190,18 @@ fn the_peers_files_do_not_satisfy_a_name_for_clients() {
 fn a_value_can_ask_for_a_protection() {
     for variable in [
         "ETCD_OPTS=--trusted-ca-file=ca",
+        "ETCD_OPTS='--ca-file=ca'",
+        "ETCD_CLIENT_CA=-----BEGIN",
+        "ETCD_CLIENT_CA_DIR=/etc/ssl/certs",
         "ETCD_TLS_MODE=mutual",
         "VARVE_CERTS_DIR=tls",
     ] {
         needs(variable, &format!("{TLS} {PEER_CA}"), CLIENT_CA);
     }
     needs("ETCD_MIN_TLS_VERSION=1.3", TLS, "--tls-min-version=TLS1.3");
+    accepted(
+        "ETCD_MEMBER_JOIN_RETRIES=5 ETCD_MAX_TLS_VERSION=TLS1.3",
+        TLS,
+    );
     needs("ETCD_JOIN_URL=http://a:1", "", "--join=http://a:1");
 }

@@ -41,7 +41,7 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
             ["version" | "completion" | "options"] | ["snapshot", "status" | "restore"]
         );
     // Templates repeat the default in a variable, so only the flag shows that the user wants plaintext.
-    let chooses_transport = invocation.is_set("insecure-transport");
+    let chooses_plaintext = invocation.is_on("insecure-transport");
     let flags = invocation.inherited_flags();
     let mut variables: Vec<_> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
@@ -88,7 +88,7 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
             ))?;
         }
     }
-    if is_offline || chooses_transport {
+    if is_offline || chooses_plaintext {
         return Ok(());
     }
     (unknown.iter())
@@ -104,7 +104,12 @@ fn reject_unused_tls(invocation: &Invocation<'_>, name: &str, value: &str) -> Re
         .iter()
         .any(|it| matches!(it, Protection::Authentication(_)));
     let asks_for_tls = asked.iter().any(|it| matches!(it, Protection::Tls(_)));
-    let providers: &[&str] = if value.starts_with("https://") || value.starts_with("unixs:") {
+    let is_secure_endpoint = (value.starts_with("https://") || value.starts_with("unixs:"))
+        && (letters(rest).contains("endpoint")
+            || ["endpoints", "host", "peers", "server", "url"]
+                .iter()
+                .any(resembles));
+    let providers: &[&str] = if is_secure_endpoint {
         &["endpoints", "cacert", "cert", "certs-dir"]
     } else if asks_for_ca || resembles(&"cacert") {
         &["cacert", "certs-dir"]
