@@ -21,8 +21,8 @@ pub mod probe;
 mod roster;
 mod survey;
 mod transport;
-pub mod twins;
-mod urls;
+mod twins;
+pub mod urls;
 
 pub use admit::{Admission, server_id};
 pub use ask::{Response, Responses};
