@@ -67,10 +67,12 @@ fn members_that_were_forced_apart_are_two_clusters() {
     for server in servers {
         server.shutdown().unwrap();
     }
-    let forced = builders.into_iter();
-    let forced: Vec<_> = forced
-        .map(|it| start(it.flag("force-new-cluster", true)))
-        .collect();
+    // A force is refused beside a member that was forced first.
+    for builder in &builders {
+        let forced = start(builder.clone().flag("force-new-cluster", true));
+        forced.shutdown().unwrap();
+    }
+    let forced: Vec<_> = builders.into_iter().map(start).collect();
     assert_split(&at(&forced), "under different leaders");
 }
 

@@ -200,8 +200,8 @@ fn a_value_can_ask_for_a_protection() {
     }
     needs("ETCD_MIN_TLS_VERSION=1.3", TLS, "--tls-min-version=TLS1.3");
     accepted(
-        "ETCD_MEMBER_JOIN_RETRIES=5 ETCD_MAX_TLS_VERSION=TLS1.3",
-        TLS,
+        &format!("ETCD_MEMBER_JOIN_RETRIES=5 ETCD_MAX_TLS_VERSION=TLS1.3 {TLS}"),
+        "",
     );
     needs("ETCD_JOIN_URL=http://a:1", "", "--join=http://a:1");
 }
