@@ -39,6 +39,16 @@ pub(crate) struct Ticket {
     secret: String,
 }
 
+impl Ticket {
+    /// What the recipient of a request to `route` would ask about.
+    pub(crate) fn claim(&self, route: &str) -> Claim {
+        Claim {
+            route: route.to_owned(),
+            ticket: self.secret.clone(),
+        }
+    }
+}
+
 impl Drop for Ticket {
     fn drop(&mut self) {
         self.tickets.0.lock().remove(&self.secret);

@@ -52,8 +52,8 @@ impl Repair<'_> {
             .chain(self.peers_of(&found))
             .collect::<Vec<_>>();
         let mut responses = Responses::collect(network, cluster_id, peers.clone());
-        let is_undecided =
-            responses.quorum_without(id, asker).is_none() && responses.starting(&others).is_none();
+        let is_undecided = responses.quorum_without(id, asker).is_none()
+            && responses.starting(network, &others).is_none();
         if asker == Asker::Member && is_undecided && responses.has_running() {
             network.pause(REMOVAL_TIME);
             responses = Responses::collect(network, cluster_id, peers);
@@ -68,7 +68,7 @@ impl Repair<'_> {
             format!(
                 "force-new-cluster is set, but {url} has removed this member, and continues the cluster without it"
             )
-        } else if let Some(url) = responses.starting(&others) {
+        } else if let Some(url) = responses.starting(network, &others) {
             format!(
                 "force-new-cluster is set, but {url} is starting too, and may have the same setting"
             )

@@ -25,6 +25,7 @@ use super::survey::{Network, Reached, Response, listed_at};
 use crate::member::remote;
 use crate::peers::callers::{Callers, Heard};
 use crate::peers::client::{PeerClient, PeerError, scan_allowance};
+use crate::peers::proof::Proof;
 use crate::peers::routes::{
     self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
 };
@@ -221,6 +222,13 @@ pub(crate) async fn listed_as(members: &[Member], urls: &[String]) -> Option<Mem
 }
 
 impl Network for HttpNetwork<'_> {
+    fn is_own(&self, urls: &[String]) -> bool {
+        let mut unsent = routes::request(routes::VOUCH, 0, &());
+        let ticket = self.client.tickets.attach(&mut unsent);
+        let claim = ticket.claim(routes::VOUCH);
+        self.block_on(self.client.verify(urls, 0, &claim, CALL_TIMEOUT)) == Proof::Vouched
+    }
+
     fn pause(&self, duration: Duration) {
         self.block_on(async { tokio::time::sleep(duration).await });
     }

@@ -26,6 +26,11 @@ pub(crate) trait Network {
         Heard::default()
     }
 
+    /// Whether `urls` lead to this process.
+    fn is_own(&self, _urls: &[String]) -> bool {
+        false
+    }
+
     /// Waits, and responds to the peers meanwhile.
     fn pause(&self, _duration: Duration) {}
 

@@ -65,12 +65,18 @@ impl Responses {
     }
 
     /// The URL of one of `members` that is at the beginning of its start, and so may be forced too.
-    pub(super) fn starting<'a>(&self, members: &'a [Vec<String>]) -> Option<&'a String> {
+    pub(super) fn starting<'a>(
+        &self,
+        network: &dyn Network,
+        members: &'a [Vec<String>],
+    ) -> Option<&'a String> {
         let is_starting = |urls: &&Vec<String>| {
             let mut all = self.all.iter();
             all.any(|it| matches!(it, (asked, Response::Early(Early::Unknown)) if asked == *urls))
         };
-        members.iter().find(is_starting)?.first()
+        // This member may listen at the URL of one that it would remove.
+        let mut starting = members.iter().filter(is_starting);
+        starting.find(|urls| !network.is_own(urls))?.first()
     }
 
     pub(super) fn has_running(&self) -> bool {
