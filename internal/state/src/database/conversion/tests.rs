@@ -39,12 +39,14 @@ fn disk(kind: EngineKind) -> (SimFs, u32) {
     batch.set_stamp(Stamp::from_array(STAMP));
     engine.commit(&batch).unwrap();
     let hash = hash_snapshot(&*engine.snapshot().unwrap()).unwrap();
-    let hint = Path::new(DIR).join(match kind {
-        EngineKind::Btree => "db.hint",
-        _ => "lsm/hint",
-    });
-    let create = varve_vfs::OpenOptions::create_new();
-    fs.shared().open(&hint, create).unwrap();
+    if kind == EngineKind::Btree {
+        // Varve 0.2 left this file beside the database.
+        let (hint, create) = (
+            Path::new(DIR).join("db.hint"),
+            varve_vfs::OpenOptions::create_new(),
+        );
+        fs.shared().open(&hint, create).unwrap();
+    }
     drop(engine);
     fs.sync_everything();
     (fs, hash)
