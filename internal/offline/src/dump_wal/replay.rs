@@ -56,7 +56,7 @@ impl Bases {
 }
 
 impl ReplayFlags {
-    /// Copies the snapshot at `backup`, and the [database](Self::database) of `member`.
+    /// Copies the snapshot at `backup`, and the database of `member`.
     pub fn bases(
         &self,
         member: Option<&Place>,
