@@ -60,7 +60,7 @@ pub use status::{DEFAULT_LEADER_PRIORITY, Published, Status};
 pub use stepper::{Role, Stepper};
 pub use turns::work_before_sleep;
 
-/// etcd's peer protocol: [`Peers`], which is a [`Transport`] for [`Node`], and its codecs and metrics.
+/// etcd's peer protocol: [`Peers`](transport::Peers), which is a [`Transport`] for [`Node`], and its codecs and metrics.
 pub mod transport {
     pub use crate::peer::{
         AppendDecoder, AppendEncoder, DeadlineIo, DecodeError, DirectIo, DirectSocket, Download,
