@@ -81,6 +81,13 @@ impl Survey<'_> {
         Ok(reply.map_err(|_| timed_out())?.and_then(|it| it.sender))
     }
 
+    /// Whether any HTTP server responds at `url`.
+    pub(crate) async fn responds(&self, url: &str) -> bool {
+        let reply = self.transport.probe(url, IDENTIFY_PATH);
+        let reply = tokio::time::timeout(self.timeouts.connect, reply).await;
+        reply.is_ok_and(|reply| reply.is_some())
+    }
+
     /// etcd reveals only its member ID without credentials.
     async fn server_id(&self, url: &str) -> Result<Option<ResponseHeader>, Failure> {
         let member_id = server_id(&self.public_metrics(url).await?);

@@ -18,6 +18,8 @@ use crate::transport::HttpError;
 use crate::urls::{address, advertises, is_local, usable_urls};
 
 const MISDIRECTED_REQUEST: u16 = 421;
+const NOT_FOUND: u16 = 404;
+const NOT_VARVE: &str = "the server there is not a Varve member";
 /// A random choice among five members misses one this often less than once in a thousand times.
 const MAX_ATTEMPTS: u32 = 32;
 
@@ -237,6 +239,10 @@ impl Survey<'_> {
         }
         let admission = Box::pin(self.admit(url, roster)).await;
         admission.verdict.map_err(|why| (None, why.text))?;
+        // Only Varve has reports, and it always identifies itself, so no other server needs the token.
+        if admission.sender.is_none() && !self.is_endpoint(url) && self.responds(url).await {
+            return Err((Some(NOT_FOUND), NOT_VARVE.to_owned()));
+        }
         verify(roster, self.fetch(url, id, path).await?)
     }
 

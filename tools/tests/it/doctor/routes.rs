@@ -190,3 +190,24 @@ fn a_forwarder_on_the_members_host_is_no_tunnel() {
     Recording::start(listener, servers[0].client_addr());
     Ctl::at(&url).good(&["load", "--cluster"]);
 }
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_server_that_does_not_identify_itself_gets_no_token() {
+    let ((listener, url), (web, _)) = (listen(), listen());
+    let recording = Recording::start(listener, web.local_addr().ok());
+    std::thread::spawn(move || {
+        for mut stream in web.incoming().flatten() {
+            drop(stream.read(&mut [0; 4096]));
+            let response =
+                "HTTP/1.1 401 Unauthorized\r\nconnection: close\r\ncontent-length: 0\r\n\r\n";
+            drop(stream.write_all(response.as_bytes()));
+        }
+    });
+    let servers = cluster_where_b_advertises(&url);
+    at(&servers[..1]).enable_auth("app");
+    at(&servers[..1])
+        .user("root")
+        .run(&["watchers", "--cluster"]);
+    assert!(recording.has("/varve/watchers") && !recording.has("authorization"));
+}
