@@ -149,7 +149,7 @@ impl Finding {
 }
 
 /// Everything that these answers tell, the worst first. What is good is in it, too: who reads it wants to know what was
-/// looked at. `alarms` is `None` if nobody could tell them. Quota findings name the fastest-growing prefix in `space`.
+/// looked at. `alarms` is `None` if they are unknown. Quota findings name the fastest-growing prefix in `space`.
 ///
 /// # Example
 /// ```

@@ -402,7 +402,7 @@ impl Core {
         &self.parts.auth
     }
 
-    /// Whether the settings ask for authentication, and nobody has enabled it.
+    /// Whether the settings ask for authentication, but it is disabled.
     pub(crate) fn awaits_auth(&self) -> bool {
         self.config().require_auth && !self.auth().is_enabled()
     }
