@@ -19,9 +19,8 @@ fn wait_for_deferral(group: &Group, value: u8) {
 fn serves_from_the_wal(engine: &str) {
     let disk = SmallDisk::mount(150).unwrap();
     let mut group = Group::new(vec![varve("3.6")]).unwrap();
-    group.seats[0].data_dir = disk.0.path().join("data");
     group.seats[0].flags = vec![format!("--backend={engine}"), "--snapshot-count=15".into()];
-    group.start_all();
+    disk.start(&mut group);
     let mut filler = File::create(disk.0.path().join("filler")).unwrap();
     let mut fill = || drop(std::io::copy(&mut std::io::repeat(0), &mut filler).unwrap_err());
     let large = "x".repeat(100_000);

@@ -9,7 +9,7 @@ use varve_sim::Rng;
 
 use super::bootstrap::three;
 use super::changes::add;
-use super::group::{Group, varve};
+use super::group::{Group, varve, wait_for};
 use super::long;
 use super::traffic::{Plan, Traffic};
 use crate::harness::scratch;
@@ -161,6 +161,18 @@ impl SmallDisk {
         Ok(Self(at))
     }
 
+    /// Starts a group of one with its data on this disk, and waits until it has allocated its spare WAL segment. A filler
+    /// would make that allocation fail halfway, and the kernel would then free the part that it had.
+    pub(super) fn start(&self, group: &mut Group) {
+        let data_dir = self.0.path().join("data");
+        let spare = data_dir.join("member/wal/0.tmp");
+        group.seats[0].data_dir = data_dir;
+        group.start_all();
+        wait_for("the spare WAL segment", || {
+            (spare.metadata().ok()?.len() > 0).then_some(())
+        });
+    }
+
     /// Takes all space but about so many bytes.
     pub(super) fn fill(&self, leave: u64) {
         const PIECE: u64 = 256 << 10;
@@ -239,9 +251,8 @@ fn a_member_whose_disk_is_full_stops_and_comes_back_when_there_is_space() {
 fn a_member_keeps_its_working_space_while_another_program_fills_the_disk() {
     let disk = SmallDisk::mount(150).unwrap();
     let mut group = Group::new(vec![varve("3.6")]).unwrap();
-    group.seats[0].data_dir = disk.0.path().join("data");
     group.seats[0].flags = vec!["--backend=btree".into(), "--backend-batch-limit=1".into()];
-    group.start_all();
+    disk.start(&mut group);
     let mut log = std::fs::File::create(disk.0.path().join("log")).unwrap();
     let large = "x".repeat(100_000);
     for _ in 0..30 {

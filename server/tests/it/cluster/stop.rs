@@ -78,8 +78,7 @@ fn a_member_without_a_leader_stops() {
 fn a_member_whose_disk_is_full_stops_when_it_is_told_to() {
     let disk = SmallDisk::mount(300).unwrap();
     let mut group = Group::new(vec![varve("3.6")]).unwrap();
-    group.seats[0].data_dir = disk.0.path().join("data");
-    group.start_all();
+    disk.start(&mut group);
     disk.fill(0);
     // The log has its space already; the database finds none when it commits, at the latest with the stop.
     let value = "v".repeat(100 << 10);
