@@ -44,9 +44,9 @@ use varve_machine::auth::Identity;
 use varve_machine::propose;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
+use varve_proto::rpc::{Code, Kind, Method, RpcError, Status};
 use varve_rpc::{
-    Code, EncodedMessage, Kind, Method, Reply, RequestCtx, RequestStream, ResponseSink, RpcError,
-    Services, Status, decode, undecodable,
+    EncodedMessage, Reply, RequestCtx, RequestStream, ResponseSink, Services, decode, undecodable,
 };
 use varve_telemetry::spans::Tracer;
 

@@ -33,11 +33,11 @@ pub mod watch;
 
 use std::fmt;
 
-pub use lease::LeaseRun;
+pub(crate) use lease::LeaseRun;
 pub use ledger::{Event, Ledger};
 pub use operation::{Answer, Call, Operation, Outcome, Seen, Span, Stamp, Stored, Write};
-pub use settle::Effects;
-pub use watch::{Batch, Notice, Watch};
+pub(crate) use settle::Effects;
+pub(crate) use watch::{Batch, Notice, Watch};
 
 use crate::check::Violation;
 

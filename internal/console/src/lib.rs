@@ -77,6 +77,5 @@ pub use console::{Console, Options};
 pub use serve::{serve, serve_with_token};
 pub use text::changes::{Side, changed_lines};
 pub use text::value::decode_kubernetes;
-pub use varve_survey::Reply;
 pub use web::answer::Body;
 pub use web::token::AccessToken;

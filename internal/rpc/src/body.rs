@@ -8,8 +8,9 @@ use bytes::Bytes;
 use http_body_util::combinators::UnsyncBoxBody;
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, JoinHandle};
+use varve_proto::rpc::Status;
 
-use super::{EncodedMessage, Status};
+use super::EncodedMessage;
 
 /// Body of a request or response that is not gRPC.
 pub type HttpBody = UnsyncBoxBody<Bytes, Box<dyn Error + Send + Sync>>;

@@ -10,9 +10,10 @@ use std::time::Duration;
 
 use http::{HeaderMap, HeaderValue};
 use tokio::time::Instant;
+use varve_proto::rpc::{Method, RpcError, Status};
 use varve_wire::hpack::Field;
 
-use super::{Account, Method, RpcError, Status};
+use super::Account;
 
 /// Who is at the other end of a connection.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

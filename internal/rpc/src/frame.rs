@@ -8,10 +8,11 @@ use bytes::{Buf, Bytes, BytesMut};
 use http::HeaderMap;
 use http_body::Body;
 use http_body_util::BodyExt;
+use varve_proto::rpc::{Code, Status};
 
 use super::memory::Charge;
 use super::message::PREFIX_BYTES;
-use super::{Account, Code, Status, gzip};
+use super::{Account, gzip};
 
 /// What is reserved for a message that arrives in pieces, before its bytes are there. Longer ones wait for room in the
 /// memory that all connections share.

@@ -4,8 +4,7 @@ use std::io::Read as _;
 
 use bytes::Bytes;
 use flate2::read::MultiGzDecoder;
-
-use super::{Code, Status};
+use varve_proto::rpc::{Code, Status};
 
 /// The message in `packed`, which may have `limit_bytes` at most. What a few bytes could grow to is never made.
 pub(super) fn unpack(packed: &[u8], limit_bytes: usize) -> Result<Bytes, Status> {

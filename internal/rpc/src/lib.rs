@@ -2,8 +2,9 @@
 //!
 //! **This crate is internal to Varve.** It can change in any release.
 //!
-//! The transport implements no service. It passes each call to a [`Services`] implementation as a [`Method`], a
-//! [`RequestCtx`] and the request's bytes, and passes other HTTP requests on the same port to an [`HttpHandler`].
+//! The transport implements no service. It passes each call to a [`Services`] implementation as a
+//! [`Method`](varve_proto::rpc::Method), a [`RequestCtx`] and the request's bytes, and passes other
+//! HTTP requests on the same port to an [`HttpHandler`].
 //!
 //! Without the default feature `server`, the crate provides only [`connect_tcp`] and the connection timers,
 //! [`KeepaliveTimer`] and [`DeadlineIo`].
@@ -26,7 +27,6 @@ mod resolve;
 pub use deadline::DeadlineIo;
 pub use dial::connect_tcp;
 pub use keepalive::KeepaliveTimer;
-pub use varve_proto::rpc::{Code, Kind, Method, RpcError, Status};
 pub use {
     causes::with_causes,
     dial::{DialDeadline, connect_unix},

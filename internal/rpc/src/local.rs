@@ -7,10 +7,11 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
+use varve_proto::rpc::Status;
 
 use super::body::broken;
 use super::service::{self, Services};
-use super::{EncodedMessage, RequestCtx, RequestStream, Status};
+use super::{EncodedMessage, RequestCtx, RequestStream};
 
 /// Answers a call of one request and one response, within its deadline.
 ///

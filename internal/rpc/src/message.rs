@@ -9,8 +9,9 @@ use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use varve_proto::prost::Message;
+use varve_proto::rpc::{Code, Status};
 
-use super::{Account, Code, Status};
+use super::Account;
 
 /// Bytes before each message.
 pub const PREFIX_BYTES: usize = 5;

@@ -3,8 +3,10 @@
 use std::fmt;
 use std::sync::Arc;
 
+use varve_proto::rpc::Status;
+
 use super::body::ResponseStream;
-use super::{Account, EncodedMessage, ResponseSink, Status};
+use super::{Account, EncodedMessage, ResponseSink};
 
 /// What a unary call is answered with.
 #[derive(Debug)]

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
+use varve_proto::rpc::{Method, Status};
 use varve_wire::Head;
 use varve_wire::hpack::Block;
 
@@ -16,9 +17,7 @@ use super::body::ResponseStream;
 use super::context::{self, Metadata, Peer};
 use super::frame::MessageReader;
 use super::status;
-use super::{
-    Account, EncodedMessage, Method, Reply, RequestCtx, RequestStream, ResponseSink, Status,
-};
+use super::{Account, EncodedMessage, Reply, RequestCtx, RequestStream, ResponseSink};
 
 const GRPC: &[u8] = b"application/grpc";
 
@@ -35,7 +34,7 @@ pub(super) static OK: LazyLock<Block> = LazyLock::new(|| status::encode_ok(Block
 /// A call whose client went away or whose deadline passed is dropped where it waits: what must be
 /// finished all the same belongs into a task or thread of its own.
 pub trait Services: Send + Sync + 'static {
-    /// Answers a call of [`Kind::Unary`](super::Kind::Unary).
+    /// Answers a call of [`Kind::Unary`](varve_proto::rpc::Kind::Unary).
     fn unary(
         &self,
         ctx: RequestCtx,

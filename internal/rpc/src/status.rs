@@ -2,9 +2,8 @@
 use std::borrow::Cow;
 
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use varve_proto::rpc::{Code, Status};
 use varve_wire::hpack::Block;
-
-use super::{Code, Status};
 
 const GRPC_STATUS: &str = "grpc-status";
 

@@ -8,11 +8,12 @@ use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _};
 use http::HeaderMap;
 use tokio::sync::mpsc;
+use varve_proto::rpc::Status;
 
 use super::frame::MessageReader;
 use super::memory::COUNTED_BYTES;
 use super::request_body::RequestBody;
-use super::{Account, EncodedMessage, Status};
+use super::{Account, EncodedMessage};
 
 /// Messages that wait for the connection. HTTP/2 flow control decides when it takes more; whoever
 /// sends beyond this waits, so a slow client holds this many messages and no more.

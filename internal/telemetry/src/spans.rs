@@ -27,7 +27,8 @@ use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status::StatusCode;
 use opentelemetry_proto::tonic::trace::v1::{Span, SpanFlags, Status};
 use tokio::sync::mpsc;
-use varve_rpc::{Code, Method, RequestCtx};
+use varve_proto::rpc::{Code, Method};
+use varve_rpc::RequestCtx;
 
 pub use config::{RATE_BASE, TracingConfig};
 use parent::Parent;

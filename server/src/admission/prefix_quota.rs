@@ -8,7 +8,7 @@ use bytes::Bytes;
 use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_mvcc::store::{RangeOptions, Store};
 use varve_proto::etcdserverpb::PutRequest;
-use varve_rpc::{Code, Status};
+use varve_proto::rpc::{Code, Status};
 
 use crate::observe::metrics::LimitUsage;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::time::Instant;
-use varve_rpc::{Code, Status};
+use varve_proto::rpc::{Code, Status};
 
 use crate::observe::load::Principal;
 use crate::observe::metrics::LimitUsage;

@@ -4,7 +4,8 @@ use std::sync::atomic::Ordering;
 use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_rpc::{Method, RequestCtx, ResponsePermit, Status};
+use varve_proto::rpc::{Method, Status};
+use varve_rpc::{RequestCtx, ResponsePermit};
 
 use crate::admission::cost::{Demand, READ_SLOT};
 use crate::admission::gate::Permit;

@@ -15,7 +15,8 @@ use varve_proto::etcdserverpb::{
     AuthUserAddRequest, AuthUserChangePasswordRequest, AuthUserGetResponse, AuthUserListResponse,
     AuthenticateResponse,
 };
-use varve_rpc::{EncodedMessage, Method, RequestCtx, Status};
+use varve_proto::rpc::{Method, Status};
+use varve_rpc::{EncodedMessage, RequestCtx};
 
 use super::header;
 use super::kv::unexpected;

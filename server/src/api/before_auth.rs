@@ -1,5 +1,5 @@
 //! The calls that a member refuses while it [waits for authentication](Core::awaits_auth) to be enabled.
-use varve_rpc::{Code, Method, RpcError, Status};
+use varve_proto::rpc::{Code, Method, RpcError, Status};
 
 use crate::member::core::{AWAITS_AUTH, Core};
 

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use varve_backend::cached;
-use varve_rpc::{Account, Status};
+use varve_proto::rpc::Status;
+use varve_rpc::Account;
 use varve_vfs::IoBudget;
 
 use crate::member::core::Core;

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::time::Instant;
-use varve_rpc::{Code, Method, Reply, Status};
+use varve_proto::rpc::{Code, Method, Status};
+use varve_rpc::Reply;
 use varve_telemetry::spans::OpenSpan;
 
 use crate::member::core::Core;

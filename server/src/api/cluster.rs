@@ -7,8 +7,9 @@ use varve_proto::etcdserverpb::{
     MemberListResponse, MemberPromoteRequest, MemberPromoteResponse, MemberRemoveRequest,
     MemberRemoveResponse, MemberUpdateRequest, MemberUpdateResponse, ResponseHeader,
 };
+use varve_proto::rpc::Status;
 use varve_raftnode::membership::Member;
-use varve_rpc::{EncodedMessage, RequestCtx, Status};
+use varve_rpc::{EncodedMessage, RequestCtx};
 
 use super::header;
 use crate::member::core::Core;

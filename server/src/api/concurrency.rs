@@ -20,7 +20,8 @@ mod queue;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use varve_rpc::{EncodedMessage, Method, RequestCtx, RpcError, Status, decode};
+use varve_proto::rpc::{Method, RpcError, Status};
+use varve_rpc::{EncodedMessage, RequestCtx, decode};
 
 use crate::admission::gate::Permit;
 use crate::api::admit;

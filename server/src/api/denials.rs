@@ -4,7 +4,8 @@
 use bytes::Bytes;
 use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::PutRequest;
-use varve_rpc::{Code, RequestCtx, RpcError, Status};
+use varve_proto::rpc::{Code, RpcError, Status};
+use varve_rpc::RequestCtx;
 
 use crate::member::core::Core;
 use crate::member::quota::COMPACTOR_KEY;

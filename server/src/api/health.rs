@@ -1,8 +1,9 @@
 //! `grpc.health.v1.Health`: gRPC's own health protocol, for the server as a whole (service "").
 
 use tokio::sync::watch::Receiver;
+use varve_proto::rpc::{Code, Status};
 use varve_proto::wire::{self, Fields};
-use varve_rpc::{Code, EncodedMessage, MessageBuilder, Status};
+use varve_rpc::{EncodedMessage, MessageBuilder};
 
 use super::outbound::Outbound;
 

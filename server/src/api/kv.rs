@@ -12,8 +12,9 @@ use varve_mvcc::store::RangeResult;
 use varve_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, PutRequest, RangeRequest,
 };
+use varve_proto::rpc::{RpcError, Status};
 use varve_proto::wire;
-use varve_rpc::{EncodedMessage, Reply, RequestCtx, RpcError, Status, decode, undecodable};
+use varve_rpc::{EncodedMessage, Reply, RequestCtx, decode, undecodable};
 
 use super::blocking::{Read, blocking};
 use super::{admit, denials, encode, header, listing};

@@ -12,7 +12,8 @@ use varve_proto::etcdserverpb::{
     LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use varve_proto::prost::Message as _;
-use varve_rpc::{Code, EncodedMessage, RequestCtx, RequestStream, Status, decode};
+use varve_proto::rpc::{Code, Status};
+use varve_rpc::{EncodedMessage, RequestCtx, RequestStream, decode};
 
 use super::kv::unexpected;
 use super::outbound::Outbound;

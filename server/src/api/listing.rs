@@ -11,7 +11,8 @@ use varve_machine::apply::range_options;
 use varve_machine::apply::txn::Op;
 use varve_mvcc::store::{RangeOptions, ReadView};
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, Status, too_long};
+use varve_proto::rpc::Status;
+use varve_rpc::{EncodedMessage, MAX_SEND_BYTES, Reply, RequestCtx, too_long};
 
 use super::blocking::{Read, blocking};
 use super::encode::RangeAnswer;

@@ -9,9 +9,10 @@
 use std::sync::{Arc, Weak};
 
 use varve_mvcc::store::{RangeOptions, ReadView};
+use varve_proto::rpc::Status;
 use varve_proto::wire;
 use varve_rpc::{
-    Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, Status, too_long,
+    Account, MAX_SEND_BYTES, MessageBuilder, PREFIX_BYTES, Parts, ResponseSink, too_long,
 };
 
 use super::blocking::Read;

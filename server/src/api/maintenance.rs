@@ -9,7 +9,8 @@ use varve_proto::etcdserverpb::{
     AlarmMember, AlarmRequest, AlarmResponse, AlarmType, DowngradeInfo, HashKvRequest,
     HashKvResponse, HashResponse, MoveLeaderRequest, MoveLeaderResponse, StatusResponse,
 };
-use varve_rpc::{EncodedMessage, RpcError, Status};
+use varve_proto::rpc::{RpcError, Status};
+use varve_rpc::EncodedMessage;
 
 use super::blocking::blocking;
 use super::header;

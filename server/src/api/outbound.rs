@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use varve_rpc::{EncodedMessage, Method, PREFIX_BYTES, ResponseSink, SinkClosed};
+use varve_proto::rpc::Method;
+use varve_rpc::{EncodedMessage, PREFIX_BYTES, ResponseSink, SinkClosed};
 
 use crate::member::core::Core;
 

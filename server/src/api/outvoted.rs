@@ -1,6 +1,6 @@
 //! The calls that a [fenced](crate::member::fence) member refuses.
-use varve_proto::rpc::OUTVOTED;
-use varve_rpc::{Code, Kind, Method, RequestCtx, Status};
+use varve_proto::rpc::{Code, Kind, Method, OUTVOTED, Status};
+use varve_rpc::RequestCtx;
 
 use crate::member::core::Core;
 use crate::seeded::RecoveryBug;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use varve_mvcc::store::{RangeOptions, ReadView};
 use varve_mvcc::{Pair, Revision};
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 /// Pairs that are loaded at once: at first, and at most.
 ///

@@ -6,7 +6,8 @@
 use bytes::Bytes;
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
-use varve_rpc::{Method, RequestCtx, Status, decode};
+use varve_proto::rpc::{Method, Status};
+use varve_rpc::{RequestCtx, decode};
 
 use super::denials;
 use crate::member::core::Core;

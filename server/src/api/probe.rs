@@ -3,8 +3,9 @@ use std::sync::Arc;
 
 use varve_mvcc::store::RangeOptions;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmType};
+use varve_proto::rpc::Status;
 use varve_raftnode::ClusterProgress;
-use varve_rpc::{Budget, Status};
+use varve_rpc::Budget;
 
 use super::denials;
 use crate::listen::http::Probe;

@@ -9,7 +9,8 @@ use tokio::time::Instant;
 use varve_machine::apply::range_options;
 use varve_machine::propose::validate;
 use varve_proto::etcdserverpb::RangeRequest;
-use varve_rpc::{RequestCtx, Status};
+use varve_proto::rpc::Status;
+use varve_rpc::RequestCtx;
 
 use super::blocking::{Read, blocking};
 use super::outbound::Outbound;

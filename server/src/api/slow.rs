@@ -3,7 +3,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use varve_archive::format_time;
-use varve_rpc::{Method, Status};
+use varve_proto::rpc::{Method, Status};
 
 use crate::member::work::Work;
 use crate::observe::content;

@@ -31,7 +31,8 @@ use varve_mvcc::{Event, WatchOptions};
 use varve_proto::etcdserverpb::{
     WatchCreateRequest, WatchRequest, watch_create_request::FilterType, watch_request::RequestUnion,
 };
-use varve_rpc::{RequestCtx, RequestStream, RpcError, SinkClosed, Status, decode};
+use varve_proto::rpc::{RpcError, Status};
+use varve_rpc::{RequestCtx, RequestStream, SinkClosed, decode};
 
 use super::admit;
 use super::outbound::Outbound;

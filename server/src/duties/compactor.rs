@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::CompactionRequest;
-use varve_rpc::Code;
+use varve_proto::rpc::Code;
 use varve_syntax::format_duration;
 
 use crate::config::AutoCompaction;

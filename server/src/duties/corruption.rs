@@ -15,8 +15,8 @@ use varve_machine::StartError;
 use varve_mvcc::store::HashKv;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmRequest, AlarmType};
+use varve_proto::rpc::Status;
 use varve_raftnode::membership::Member;
-use varve_rpc::Status;
 use varve_state::StartAdvice as _;
 
 use crate::member::core::Core;

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 use varve_diagnosis::advice;
 use varve_proto::etcdserverpb::{MemberListRequest, MemberListResponse};
 use varve_proto::prost::Message as _;
-use varve_rpc::Method;
+use varve_proto::rpc::Method;
 
 use crate::config::Config;
 use crate::member::core::Core;

@@ -15,8 +15,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 use varve_mvcc::store::Lessor;
 use varve_proto::etcdserverpb::LeaseRevokeRequest;
+use varve_proto::rpc::Code;
 use varve_raftnode::Node;
-use varve_rpc::Code;
 
 use crate::member::core::Core;
 use crate::member::handover::Handover;

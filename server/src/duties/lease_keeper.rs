@@ -14,7 +14,7 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message;
-use varve_rpc::{RpcError, Status};
+use varve_proto::rpc::{RpcError, Status};
 
 use crate::config::Gate;
 use crate::member::core::Core;

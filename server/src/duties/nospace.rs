@@ -11,7 +11,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, CompactionRequest};
-use varve_rpc::{Code, RpcError, Status};
+use varve_proto::rpc::{Code, RpcError, Status};
 use varve_syntax::format_duration;
 
 use crate::config::EngineKind;

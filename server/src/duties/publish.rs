@@ -11,8 +11,8 @@ use varve_machine::propose::{Context, Proposal};
 use varve_proto::membershippb::{
     Attributes as ProtoAttributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest,
 };
+use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::membership::Attributes;
-use varve_rpc::{RpcError, Status};
 use varve_wal::outline::FIRST_TERM;
 
 use crate::config::{CompatVersion, Config};

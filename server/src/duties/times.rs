@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::time::{Instant, MissedTickBehavior, interval};
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 use varve_vfs::{File, Fs, OpenOptions, durable};
 
 use crate::member::core::Core;

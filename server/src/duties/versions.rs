@@ -14,7 +14,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use varve_machine::apply::compat::{Minor, minor};
 use varve_proto::membershippb::DowngradeInfoSetRequest;
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use self::decision::{Decision, Servers, decide, has_arrived};
 use crate::config::CompatVersion;

@@ -10,7 +10,7 @@ use varve_mvcc::schema;
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::EntryType;
-use varve_rpc::{Kind, Method};
+use varve_proto::rpc::{Kind, Method};
 use varve_state::database::{Database, EngineOptions};
 use varve_state::directory::repair::Source;
 use varve_state::evidence::Files;

@@ -13,9 +13,10 @@ use http_body_util::Full;
 use tokio::io::DuplexStream;
 use tokio::sync::watch;
 use varve_client::{Client, InProcess};
-use varve_console::{Console, Options, Reply, Source, Told};
+use varve_console::{Console, Options, Source, Told};
 use varve_rpc::fetch::{Dialing, Fetcher};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
+use varve_survey::Reply;
 use varve_tls::TlsFiles;
 
 use super::budget;

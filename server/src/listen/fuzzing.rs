@@ -6,10 +6,11 @@ use std::sync::{Arc, LazyLock};
 use bytes::Bytes;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::sync::watch;
+use varve_proto::rpc::Status;
 use varve_raftnode::ClusterProgress;
 use varve_rpc::{
     ConnOptions, EncodedMessage, Endpoint, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
-    Services, Status, Stream,
+    Services, Stream,
 };
 
 use super::gateway::Gateway;

@@ -26,9 +26,10 @@ use futures_util::{Stream, StreamExt as _, stream};
 use http::{Method as HttpMethod, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use varve_proto::json::{self, Dialect};
+use varve_proto::rpc::{Code, Kind, Status};
 use varve_rpc::{
-    Account, Budget, Code, HttpBody, HttpHandler, Kind, Peer, ReadBudget, RequestCtx,
-    RequestStream, Services, Status, call_stream, call_unary, discard, should_drain,
+    Account, Budget, HttpBody, HttpHandler, Peer, ReadBudget, RequestCtx, RequestStream, Services,
+    call_stream, call_unary, discard, should_drain,
 };
 
 use super::budget::max_body_bytes;

@@ -25,9 +25,10 @@ use crate::listen::browser;
 use crate::member::core::Core;
 use crate::peers::callers::Callers;
 use crate::peers::routes::{self, Early};
+use varve_proto::rpc::Status;
 use varve_rpc::{
     BodyError, HttpBody, HttpHandler, Peer, Reply, RequestCtx, RequestStream, ResponseSink,
-    Services, Status, read_whole,
+    Services, read_whole,
 };
 
 /// Longest request body taken; the longest one asks for a lease.
@@ -54,7 +55,7 @@ impl Services for NoServices {
 
 fn not_here(ctx: &RequestCtx) -> Status {
     let text = format!("{} is served on the client URLs", ctx.method.name());
-    Status::new(varve_rpc::Code::Unimplemented, text)
+    Status::new(varve_proto::rpc::Code::Unimplemented, text)
 }
 
 /// What the peer URL answers before there is a member.

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use varve_machine::apply::Applied;
 use varve_mvcc::store::Lessor;
 use varve_proto::etcdserverpb::{LeaseCheckpoint, LeaseCheckpointRequest};
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use crate::seeded::RecoveryBug;
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 use varve_backend::cached;
 use varve_mvcc::store::Store;
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 use varve_vfs::IoBudget;
 
 use crate::runtime::spawn_blocking;

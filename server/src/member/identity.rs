@@ -15,7 +15,8 @@ use varve_machine::auth::{
     AuthOutcome, Identity, TokenOwner, TokenProvider, password, simple_token,
 };
 use varve_proto::etcdserverpb::InternalAuthenticateRequest;
-use varve_rpc::{GATEWAY, Kind, RequestCtx, RpcError, Status};
+use varve_proto::rpc::{Kind, RpcError, Status};
+use varve_rpc::{GATEWAY, RequestCtx};
 
 use crate::member::core::Core;
 use crate::observe::load::Client;

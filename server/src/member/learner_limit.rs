@@ -4,7 +4,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use varve_machine::apply::conf_change::{adds_learner, check, with_limit};
 use varve_proto::raftpb::ConfChange;
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use crate::member::core::Core;
 use crate::peers::routes::{self, LimitRequest};

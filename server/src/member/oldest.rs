@@ -3,8 +3,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use varve_machine::apply::compat::release;
+use varve_proto::rpc::Status;
 use varve_raftnode::membership::Member;
-use varve_rpc::Status;
 
 use super::core::Core;
 use super::remote::{fetch_versions, runs_varve};

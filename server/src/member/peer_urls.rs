@@ -1,9 +1,9 @@
 //! The peer URLs that may enter the Raft log. etcd panics when it applies a URL that it cannot parse.
 use std::net::Ipv6Addr;
 
+use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::membership::Member;
 use varve_raftnode::transport::PeerUrl;
-use varve_rpc::{RpcError, Status};
 
 use super::core::Core;
 use super::oldest::PROBE_TIMEOUT;

@@ -7,7 +7,7 @@ use varve_machine::apply::request::RequestKind;
 use varve_machine::apply::waiters::ApplyTrace;
 use varve_machine::auth::Identity;
 use varve_machine::propose::{Proposable, Proposal, Rejection};
-use varve_rpc::{Code, RpcError, Status};
+use varve_proto::rpc::{Code, RpcError, Status};
 
 use super::backlog::{Backlog, FREE_ENTRIES};
 use super::core::Core;

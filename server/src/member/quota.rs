@@ -16,7 +16,7 @@ use varve_machine::apply::quota::{counted_bytes, database_sizes, txn_cost};
 use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_proto::etcdserverpb::AlarmRequest;
 use varve_proto::etcdserverpb::PutRequest;
-use varve_rpc::{RpcError, Status};
+use varve_proto::rpc::{RpcError, Status};
 
 use super::core::Core;
 pub(crate) use super::quota_state::reserve_bytes;

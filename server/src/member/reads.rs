@@ -3,8 +3,8 @@
 //! Futures without timers, so that whoever polls them decides about time.
 use tokio::sync::oneshot;
 use varve_machine::apply::request::request_error;
+use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::{Node, RequestError};
-use varve_rpc::{RpcError, Status};
 
 /// An index that covers everything committed before this call, as the leader names it.
 pub(crate) async fn read_index(node: &Node) -> Result<u64, Status> {

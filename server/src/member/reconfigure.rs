@@ -12,9 +12,9 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 use varve_machine::apply::request::request_error;
 use varve_proto::raftpb::{ConfChange, ConfChangeType};
+use varve_proto::rpc::{Code, RpcError, Status};
 use varve_raftnode::membership::{Cluster, Member, QuorumCheck, QuorumRisk, member_id, to_json};
 use varve_raftnode::{ClusterProgress, RequestError};
-use varve_rpc::{Code, RpcError, Status};
 
 use super::remote;
 use crate::member::core::Core;

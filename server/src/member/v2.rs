@@ -3,7 +3,7 @@ use std::sync::Arc;
 
 use varve_machine::apply::Applied;
 use varve_machine::propose::Proposal;
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 use varve_v2store::{Code, Error, Event, Request};
 
 use super::core::Core;

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 use varve_diagnosis::reports::{SlowEntry, Usage};
 use varve_machine::apply::Applied;
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use super::core::Core;
 use super::proposal::Pending;

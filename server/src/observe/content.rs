@@ -5,7 +5,8 @@ use bytes::Bytes;
 use varve_machine::apply::txn::{FlatTxn, Op};
 use varve_proto::etcdserverpb::compare::TargetUnion;
 use varve_proto::etcdserverpb::{Compare, DeleteRangeRequest, PutRequest, RangeRequest};
-use varve_rpc::{Method, decode};
+use varve_proto::rpc::Method;
+use varve_rpc::decode;
 
 const MAX_KEY_BYTES: usize = 512;
 /// No further operation is added to a longer description.

@@ -4,7 +4,7 @@ use std::path::Path;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use varve_client::Client;
-use varve_rpc::{Method, RpcError};
+use varve_proto::rpc::{Method, RpcError};
 use varve_tls::TlsFiles;
 use varve_tls::directory::Credentials;
 

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use varve_diagnosis::advice;
 use varve_machine::StartError;
+use varve_proto::rpc::RpcError;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_rpc::RpcError;
 use varve_state::StartAdvice as _;
 
 use self::roster::{Roster, Setback, with_peers};

@@ -8,7 +8,7 @@ use varve_proto::etcdserverpb::{
     AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
 };
 use varve_proto::prost::Message as _;
-use varve_rpc::Method;
+use varve_proto::rpc::Method;
 
 /// The user, and the role, that may do everything.
 pub const ROOT: &str = "root";

@@ -19,11 +19,12 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::prost::Message;
 use varve_proto::raftpb::ConfChangeType;
+use varve_proto::rpc::{Method, RpcError, Status};
 use varve_proto::wire::Fields;
 use varve_raftnode::membership::{Member as Peer, to_json};
 use varve_rpc::{
-    Budget, EncodedMessage, Method, RequestCtx, RequestStream, ResponseSink, RpcError,
-    Services as _, Status, call_unary, decode, undecodable,
+    Budget, EncodedMessage, RequestCtx, RequestStream, ResponseSink, Services as _, call_unary,
+    decode, undecodable,
 };
 
 use super::Member;

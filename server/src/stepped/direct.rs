@@ -11,8 +11,8 @@ use http::{HeaderMap, Request, Response};
 use tokio::sync::oneshot;
 use varve_machine::StartError;
 use varve_proto::raftpb::Snapshot;
+use varve_proto::rpc::{Method, RpcError};
 use varve_raftnode::StateExport;
-use varve_rpc::{Method, RpcError};
 use varve_snap::Snapshotter;
 
 use super::executor::Executor;

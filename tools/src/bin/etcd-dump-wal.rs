@@ -1,12 +1,13 @@
-//! `etcd-dump-wal`: what stands in a write-ahead log (see [`varve_tools::DumpWalCli`]).
+//! `etcd-dump-wal`: what stands in a write-ahead log (see [`dump_wal::Cli`]).
 
 use std::process::ExitCode;
 
+use varve_offline::console::run_tool;
+use varve_offline::dump_wal;
+
 fn main() -> ExitCode {
-    match varve_tools::DumpWalCli::parse_go_style(std::env::args_os()) {
-        Ok(cli) => varve_tools::run_tool("etcd-dump-wal", |console| {
-            varve_tools::dump_wal(&cli, console)
-        }),
+    match dump_wal::Cli::parse_go_style(std::env::args_os()) {
+        Ok(cli) => run_tool("etcd-dump-wal", |console| dump_wal::run(&cli, console)),
         Err(e) => e.exit(),
     }
 }

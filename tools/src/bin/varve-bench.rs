@@ -28,7 +28,7 @@ fn main() -> ExitCode {
 
 #[cfg(not(unix))]
 fn main() -> ExitCode {
-    varve_tools::run_tool("varve-bench", |_| {
+    varve_offline::console::run_tool("varve-bench", |_| {
         anyhow::bail!("this program runs only on Unix systems")
     })
 }

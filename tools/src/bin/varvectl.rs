@@ -10,7 +10,7 @@ fn main() -> ExitCode {
 
 #[cfg(not(unix))]
 fn main() -> ExitCode {
-    varve_tools::run_tool("varvectl", |_| {
+    varve_offline::console::run_tool("varvectl", |_| {
         anyhow::bail!("this program runs only on Unix systems")
     })
 }

@@ -7,9 +7,10 @@ use clap::Parser as _;
 use proptest::prelude::*;
 use varve_backend::{Batch, Bucket, Engine as _};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_offline::console::Console;
+use varve_offline::{dump_db, dump_wal};
 use varve_proto::raftpb::{ConfState, Entry, HardState};
 use varve_proto::walpb::Snapshot;
-use varve_tools::{Console, DumpDbCli, DumpWalCli, dump_db, dump_wal};
 use varve_vfs::RealFs;
 use varve_wal::{Wal, WalOptions};
 
@@ -132,13 +133,13 @@ fn what_is_damaged_here_is_sound_before() {
     let name = "member/wal/0000000000000000-0000000000000000.wal";
     file(&scratch, name, sound_log());
     let verify = args("etcd-dump-wal", &["--verify", "PATH"], scratch.path());
-    let cli = DumpWalCli::parse_go_style(verify).unwrap();
-    let (outcome, err) = verdict(|console| dump_wal(&cli, console));
+    let cli = dump_wal::Cli::parse_go_style(verify).unwrap();
+    let (outcome, err) = verdict(|console| dump_wal::run(&cli, console));
     assert!(outcome.unwrap(), "{err}");
     let path = file(&scratch, "db", sound_db());
     let check = args("etcd-dump-db", &["check", "PATH"], &path);
-    let cli = DumpDbCli::try_parse_from(check).unwrap();
-    let (outcome, err) = verdict(|console| dump_db(&cli, console));
+    let cli = dump_db::Cli::try_parse_from(check).unwrap();
+    let (outcome, err) = verdict(|console| dump_db::run(&cli, console));
     assert!(outcome.unwrap(), "{err}");
 }
 
@@ -174,8 +175,8 @@ proptest! {
             &["--stat", "PATH"],
             &["--verify", "PATH"],
         ] {
-            let cli = DumpWalCli::parse_go_style(args("etcd-dump-wal", given, path)).unwrap();
-            check(verdict(|console| dump_wal(&cli, console)))?;
+            let cli = dump_wal::Cli::parse_go_style(args("etcd-dump-wal", given, path)).unwrap();
+            check(verdict(|console| dump_wal::run(&cli, console)))?;
         }
     }
 
@@ -200,8 +201,8 @@ proptest! {
             &["page", "PATH", "0", "1", "2", "5", "7"],
             &["tree", "PATH"],
         ] {
-            let cli = DumpDbCli::try_parse_from(args("etcd-dump-db", given, &path)).unwrap();
-            check(verdict(|console| dump_db(&cli, console)))?;
+            let cli = dump_db::Cli::try_parse_from(args("etcd-dump-db", given, &path)).unwrap();
+            check(verdict(|console| dump_db::run(&cli, console)))?;
         }
     }
 }

@@ -3,8 +3,8 @@ use bytes::{Bytes, BytesMut};
 use varve_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Entry, EntryType};
+use varve_proto::rpc::Method;
 use varve_proto::wire::{self, Fields};
-use varve_rpc::Method;
 use varve_server::stepped::{Call, Member, ROOT};
 
 use super::fault_bugs::FaultBug;

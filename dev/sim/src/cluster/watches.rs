@@ -6,7 +6,7 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::mvccpb::{Event as StoredEvent, event::EventType};
 use varve_proto::prost::Message as _;
-use varve_rpc::Method;
+use varve_proto::rpc::Method;
 use varve_server::stepped::{Member, ROOT, Responses};
 
 use super::clients::range_of;

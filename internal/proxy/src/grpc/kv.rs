@@ -9,7 +9,8 @@ use varve_proto::etcdserverpb::{
     RangeRequest, RangeResponse, RequestOp, TxnRequest, TxnResponse, request_op, response_op,
 };
 use varve_proto::prost::Message as _;
-use varve_rpc::{Method, RpcError, Status, decode};
+use varve_proto::rpc::{Method, RpcError, Status};
+use varve_rpc::decode;
 
 use super::cache::{Cache, CacheKey};
 use super::leasing::Leasing;

@@ -11,7 +11,7 @@ use tokio::task::AbortHandle;
 use varve_client::{Client, Code, Error, Method as Upstream};
 use varve_proto::etcdserverpb::RangeRequest;
 use varve_proto::prost::Message as _;
-use varve_rpc::{Method, RpcError};
+use varve_proto::rpc::{Method, RpcError};
 
 use super::fanout::Fanout;
 use super::upstream::upstream;

@@ -13,7 +13,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use varve_client::{Client, Code};
 use varve_proto::etcdserverpb::{LeaseKeepAliveRequest, LeaseKeepAliveResponse};
-use varve_rpc::{EncodedMessage, Method, RequestStream, ResponseSink, RpcError, Status, decode};
+use varve_proto::rpc::{Method, RpcError, Status};
+use varve_rpc::{EncodedMessage, RequestStream, ResponseSink, decode};
 
 use super::fanout::Fanout;
 use super::leader::{self, LeaderLost};

@@ -28,7 +28,7 @@ use varve_proto::etcdserverpb::{
     Compare, PutRequest, RangeRequest, RangeResponse, RequestOp, ResponseHeader, TxnRequest,
     TxnResponse,
 };
-use varve_rpc::{Method, Status};
+use varve_proto::rpc::{Method, Status};
 
 use super::namespace::Namespace;
 use super::upstream::call;

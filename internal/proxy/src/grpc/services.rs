@@ -7,7 +7,8 @@ use varve_client::{Answers, Client};
 use varve_proto::etcdserverpb::{LeaseTimeToLiveResponse, RangeRequest};
 use varve_proto::json::{self, Escapes, Message as Schema};
 use varve_proto::prost::Message as _;
-use varve_rpc::{Code, Method, Reply, RequestCtx, RequestStream, ResponseSink, Services, Status};
+use varve_proto::rpc::{Code, Method, Status};
+use varve_rpc::{Reply, RequestCtx, RequestStream, ResponseSink, Services};
 
 use super::fanout::Fanout;
 use super::kv::{Kv, forward};

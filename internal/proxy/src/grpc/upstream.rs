@@ -3,7 +3,8 @@ use bytes::Bytes;
 use http::HeaderValue;
 use varve_client::{Client, Error, Method as Upstream};
 use varve_proto::prost::Message;
-use varve_rpc::{EncodedMessage, MessageBuilder, Method, RequestCtx, Status};
+use varve_proto::rpc::{Method, Status};
+use varve_rpc::{EncodedMessage, MessageBuilder, RequestCtx};
 
 /// The token that the client sent.
 pub(super) fn token(ctx: &RequestCtx) -> Option<HeaderValue> {

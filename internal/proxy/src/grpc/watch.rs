@@ -26,7 +26,8 @@ use varve_proto::etcdserverpb::{
     RangeRequest, RangeResponse, WatchCreateRequest, WatchRequest, WatchResponse,
     watch_request::RequestUnion,
 };
-use varve_rpc::{Method, RequestStream, ResponseSink, RpcError, SinkClosed, Status, decode};
+use varve_proto::rpc::{Method, RpcError, Status};
+use varve_rpc::{RequestStream, ResponseSink, SinkClosed, decode};
 
 use super::leader::{self, LeaderLost};
 use super::upstream::call;

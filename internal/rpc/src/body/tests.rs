@@ -1,9 +1,10 @@
 use std::sync::Arc;
 
 use tokio::sync::oneshot;
+use varve_proto::rpc::Code;
 
 use super::*;
-use crate::{Account, Budget, Code, MessageBuilder, ResponseSink};
+use crate::{Account, Budget, MessageBuilder, ResponseSink};
 
 fn account() -> Arc<Account> {
     Arc::new(Budget::default()).account()

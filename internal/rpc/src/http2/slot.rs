@@ -7,15 +7,16 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use http::Response;
 use http_body::Body as _;
+use varve_proto::rpc::{RpcError, Status};
 use varve_wire::hpack::Block;
 use varve_wire::{Connection, Reason, StreamId};
 
 use super::{plain, wakes};
+use crate::Account;
 use crate::body::{HttpBody, Part, ResponseStream};
 use crate::context::RequestCtx;
 use crate::request_body::BodySender;
 use crate::service::{self, ResponseData, UnaryResult};
-use crate::{Account, RpcError, Status};
 
 /// A future that answers a request which is not gRPC.
 pub(super) type Page = Pin<Box<dyn Future<Output = Response<HttpBody>> + Send>>;

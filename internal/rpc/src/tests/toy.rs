@@ -20,10 +20,11 @@ use varve_proto::etcdserverpb::{
     SnapshotResponse, WatchRequest, WatchResponse,
 };
 use varve_proto::mvccpb::{Event, KeyValue};
+use varve_proto::rpc::{Method, RpcError, Status};
 
 use crate::{
-    ConnOptions, EncodedMessage, Endpoint, HttpBody, HttpHandler, Method, Peer, Port, Reply,
-    RequestCtx, RequestStream, ResponseSink, RpcError, Services, Status, decode,
+    ConnOptions, EncodedMessage, Endpoint, HttpBody, HttpHandler, Peer, Port, Reply, RequestCtx,
+    RequestStream, ResponseSink, Services, decode,
 };
 
 /// Bytes of a snapshot: more than windows and queues hold.

@@ -10,7 +10,7 @@ use varve_proto::etcdserverpb::{
     RangeRequest, RequestOp, TxnRequest,
 };
 use varve_proto::prost::Message as _;
-use varve_rpc::Method;
+use varve_proto::rpc::Method;
 
 use super::attribute;
 

@@ -1,5 +1,6 @@
 use http::HeaderMap;
-use varve_rpc::{Budget, Method, Peer};
+use varve_proto::rpc::Method;
+use varve_rpc::{Budget, Peer};
 
 use super::*;
 

@@ -5,7 +5,8 @@
 use std::net::SocketAddr;
 
 use opentelemetry_proto::tonic::common::v1::KeyValue;
-use varve_rpc::{Code, RequestCtx};
+use varve_proto::rpc::Code;
+use varve_rpc::RequestCtx;
 
 use super::attribute;
 

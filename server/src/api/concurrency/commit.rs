@@ -8,7 +8,7 @@ use varve_machine::propose::ValidTxn;
 use varve_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use crate::admission::prefix_quota;
 use crate::api::kv::unexpected;

@@ -13,7 +13,7 @@ use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, TxnRequest,
 };
-use varve_rpc::{Code, RpcError, Status};
+use varve_proto::rpc::{Code, RpcError, Status};
 
 use super::commit::{Place, if_unchanged};
 use super::queue::{Queues, Turn};

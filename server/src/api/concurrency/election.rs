@@ -10,11 +10,12 @@ use varve_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RangeRequest};
 use varve_proto::mvccpb::KeyValue;
+use varve_proto::rpc::Status;
 use varve_proto::v3electionpb::{
     CampaignRequest, CampaignResponse, LeaderKey, LeaderRequest, LeaderResponse, ProclaimRequest,
     ProclaimResponse, ResignRequest, ResignResponse,
 };
-use varve_rpc::{EncodedMessage, RequestCtx, Status};
+use varve_rpc::{EncodedMessage, RequestCtx};
 
 use super::commit::{Place, if_unchanged};
 use super::contender::{Contender, prefix, session};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use varve_mvcc::store::{WatchItem, WatchStream};
 use varve_mvcc::{Event, WatchOptions};
-use varve_rpc::{RpcError, Status};
+use varve_proto::rpc::{RpcError, Status};
 
 use crate::member::core::Core;
 

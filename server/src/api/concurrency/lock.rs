@@ -6,8 +6,9 @@ use bytes::Bytes;
 use varve_machine::apply::Applied;
 use varve_machine::propose::validate;
 use varve_proto::etcdserverpb::DeleteRangeRequest;
+use varve_proto::rpc::Status;
 use varve_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
-use varve_rpc::{EncodedMessage, RequestCtx, Status};
+use varve_rpc::{EncodedMessage, RequestCtx};
 
 use super::contender::{Contender, session};
 use super::queue::Queues;

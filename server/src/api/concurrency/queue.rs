@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, OnceCell};
 use varve_mvcc::WatchOptions;
 use varve_mvcc::store::{RangeOptions, WatchStream};
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use super::commit::Place;
 use crate::api::blocking::blocking;

@@ -6,7 +6,8 @@ use futures_util::FutureExt as _;
 use tokio::time::Instant;
 use varve_backend::{Backend, Reclaimed};
 use varve_proto::etcdserverpb::DefragmentResponse;
-use varve_rpc::{EncodedMessage, Status};
+use varve_proto::rpc::Status;
+use varve_rpc::EncodedMessage;
 
 use crate::api::blocking::blocking;
 use crate::config::Gate;

@@ -7,7 +7,8 @@ use varve_machine::auth::Identity;
 use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
 use varve_proto::etcdserverpb::{DowngradeRequest, DowngradeResponse};
 use varve_proto::membershippb::DowngradeInfoSetRequest;
-use varve_rpc::{EncodedMessage, RpcError, Status};
+use varve_proto::rpc::{RpcError, Status};
+use varve_rpc::EncodedMessage;
 
 use crate::api::header;
 use crate::member::core::Core;

@@ -6,7 +6,8 @@ use aws_lc_rs::digest::{Context, SHA256};
 use bytes::{Bytes, BytesMut};
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::SnapshotResponse;
-use varve_rpc::{EncodedMessage, SinkClosed, Status};
+use varve_proto::rpc::Status;
+use varve_rpc::{EncodedMessage, SinkClosed};
 
 use crate::api::blocking::blocking;
 use crate::api::outbound::Outbound;

@@ -10,7 +10,8 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Full, StreamBody};
 use varve_proto::json::{self, Dialect, Escapes, JsonError, Message};
-use varve_rpc::{Account, Code, EncodedMessage, HttpBody, Responses, Status};
+use varve_proto::rpc::{Code, Status};
+use varve_rpc::{Account, EncodedMessage, HttpBody, Responses};
 
 const JSON: HeaderValue = HeaderValue::from_static("application/json");
 /// The gateway passes on the headers of the answer it got, of which there is one.

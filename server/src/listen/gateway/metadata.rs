@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tokio::time::Instant;
-use varve_rpc::{Account, Code, GATEWAY, Method, Peer, RequestCtx, Status, timeout};
+use varve_proto::rpc::{Code, Method, Status};
+use varve_rpc::{Account, GATEWAY, Peer, RequestCtx, timeout};
 
 /// Headers that begin so are metadata without it.
 const PREFIX: &str = "grpc-metadata-";

@@ -1,6 +1,6 @@
 //! From a path to its method: the `google.api.http` options of etcd's services.
 
-use varve_rpc::Method;
+use varve_proto::rpc::Method;
 
 /// The part of a path behind the gateway's prefix. The older prefix means the same.
 pub(super) fn rest(path: &str) -> Option<&str> {

@@ -3,7 +3,8 @@
 use bytes::{Bytes, BytesMut};
 use futures_util::{Stream, StreamExt as _};
 use varve_proto::json::{self, Dialect, JsonError, Message, Scanner};
-use varve_rpc::{Code, ReadBudget, Status, discard};
+use varve_proto::rpc::{Code, Status};
+use varve_rpc::{ReadBudget, discard};
 
 /// Bytes of JSON that a byte of a message may take. Bytes take four thirds of their length, and some blanks are fine.
 const BLOWN_UP: usize = 2;

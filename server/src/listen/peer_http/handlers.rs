@@ -8,8 +8,9 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::leasepb::{LeaseInternalRequest, LeaseInternalResponse};
 use varve_proto::prost::Message as _;
+use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::membership::{Member, to_json};
-use varve_rpc::{HttpBody, RpcError, Status};
+use varve_rpc::HttpBody;
 use varve_syntax::parse_digits;
 
 use super::{PeerHttp, answer, json, read_body, text, wrong_method};

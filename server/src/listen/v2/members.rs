@@ -5,8 +5,8 @@ use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberUpdateRequest};
 use varve_proto::prost::Message;
+use varve_proto::rpc::{Method as Rpc, RpcError, Status};
 use varve_raftnode::membership::Member;
-use varve_rpc::{Method as Rpc, RpcError, Status};
 use varve_syntax::parse_digits;
 
 use super::answer::Answer;

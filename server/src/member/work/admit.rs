@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use varve_proto::etcdserverpb::PutRequest;
-use varve_rpc::{RpcError, Status};
+use varve_proto::rpc::{RpcError, Status};
 
 use super::Work;
 use crate::admission::cost::{Demand, READ_SLOT};

@@ -1,6 +1,6 @@
 //! Gives each audited request exactly one record, however it ends.
 use varve_machine::apply::{Applied, OpApplied};
-use varve_rpc::{Code, Status};
+use varve_proto::rpc::{Code, Status};
 
 use crate::member::core::Core;
 use crate::observe::audit::{Outcome, Record, Subject};

@@ -9,8 +9,8 @@ use varve_proto::authpb::permission;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_proto::etcdserverpb::alarm_request::AlarmAction;
 use varve_proto::etcdserverpb::downgrade_request::DowngradeAction;
+use varve_proto::rpc::{Method, Status};
 use varve_proto::wire::{Field, Fields};
-use varve_rpc::{Method, Status};
 
 use crate::observe::load::Client;
 

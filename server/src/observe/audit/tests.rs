@@ -8,8 +8,8 @@ use varve_machine::apply::txn::FlatTxn;
 use varve_proto::etcdserverpb::request_op::Request;
 use varve_proto::etcdserverpb::{DeleteRangeRequest, PutRequest, RequestOp, TxnRequest};
 use varve_proto::prost::Message;
+use varve_proto::rpc::{Method, Status};
 use varve_proto::v3electionpb::{LeaderKey, ProclaimRequest, ResignRequest};
-use varve_rpc::{Method, Status};
 use varve_telemetry::Registrar;
 
 use super::*;

@@ -1,4 +1,4 @@
-use varve_rpc::{Code, Method};
+use varve_proto::rpc::{Code, Method};
 
 use super::*;
 use crate::config::{Environment, Parsed};

@@ -6,7 +6,7 @@
 use varve_client::proto::etcdserverpb::WatchCreateRequest;
 use varve_client::proto::mvccpb::KeyValue;
 use varve_client::{Client, Config, Error, range_prefix, watch_prefix};
-use varve_rpc::RpcError;
+use varve_proto::rpc::RpcError;
 
 use super::registry::{Patience, Registration, Registry, parse_size};
 

@@ -6,8 +6,8 @@ use varve_proto::etcdserverpb::{
     StatusRequest, StatusResponse,
 };
 use varve_proto::prost::Message;
+use varve_proto::rpc::Method;
 use varve_raftnode::membership::{Cluster, Member};
-use varve_rpc::Method;
 use varve_state::StartAdvice as _;
 
 use crate::config::{Config, EngineKind, InitialCluster, Url};

@@ -8,9 +8,10 @@ use parking_lot::Mutex;
 use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Message;
+use varve_proto::rpc::Method;
 use varve_raftnode::membership::{Member as Peer, cluster_id};
 use varve_raftnode::{StateExport, Transport};
-use varve_rpc::{Method, RequestCtx, RequestStream, ResponseSink, Services as _};
+use varve_rpc::{RequestCtx, RequestStream, ResponseSink, Services as _};
 use varve_vfs::SimFs;
 
 use super::{TICK_MS, open, settings, settle};

@@ -18,10 +18,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::join_all;
 use tonic::transport::{Channel, Endpoint};
-use varve_sim::history::lease::Renewal;
-use varve_sim::history::{
-    Call, Event, History, LeaseRun, Ledger, Operation, Span, Stamp, Summary, Watch,
-};
+use varve_sim::history::lease::{LeaseRun, Renewal};
+use varve_sim::history::watch::Watch;
+use varve_sim::history::{Call, Event, History, Ledger, Operation, Span, Stamp, Summary};
 
 use super::group::wait_for;
 use super::secure::Secure;

@@ -1,7 +1,7 @@
 //! What clients ask members, and what they get.
 
 use varve_proto::etcdserverpb::{TxnResponse, response_op};
-use varve_rpc::RpcError;
+use varve_proto::rpc::RpcError;
 use varve_server::stepped::{Reply, Request, Response, poll};
 
 use super::{Event, WATCH_INTERVAL, World};

@@ -7,7 +7,7 @@ use varve_proto::etcdserverpb::{
     AuthRoleRevokePermissionRequest, AuthUserAddRequest, AuthUserChangePasswordRequest,
     AuthUserDeleteRequest, AuthUserGrantRoleRequest, AuthUserRevokeRoleRequest,
 };
-use varve_rpc::RpcError;
+use varve_proto::rpc::RpcError;
 use varve_server::stepped::{AuthRequest, ROOT, Reply, Request};
 
 use super::World;

@@ -1,6 +1,6 @@
 use tokio::io::DuplexStream;
 use varve_proto::json::Dialect;
-use varve_rpc::Status;
+use varve_proto::rpc::Status;
 
 use super::frame::tests::masked;
 use super::*;

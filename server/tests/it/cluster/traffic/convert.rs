@@ -11,7 +11,8 @@ use varve_proto::etcdserverpb::{
 };
 use varve_proto::mvccpb::KeyValue;
 use varve_proto::mvccpb::event::EventType;
-use varve_sim::history::{Answer, Batch, Call, Event, Notice, Outcome, Seen, Span, Stored, Write};
+use varve_sim::history::watch::{Batch, Notice};
+use varve_sim::history::{Answer, Call, Event, Outcome, Seen, Span, Stored, Write};
 
 use super::client::Kv;
 

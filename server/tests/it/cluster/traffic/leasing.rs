@@ -11,8 +11,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use varve_proto::etcdserverpb::lease_client::LeaseClient;
 use varve_proto::etcdserverpb::{LeaseGrantRequest, LeaseKeepAliveRequest};
 use varve_sim::Rng;
-use varve_sim::history::lease::{Look, Renewal};
-use varve_sim::history::{Call, LeaseRun, Outcome, Seen, Span, Write};
+use varve_sim::history::lease::{LeaseRun, Look, Renewal};
+use varve_sim::history::{Call, Outcome, Seen, Span, Write};
 
 use super::client::{kv, perform};
 use super::{PATIENCE, Shared};

@@ -10,7 +10,8 @@ use tokio_stream::wrappers::ReceiverStream;
 use varve_proto::etcdserverpb::watch_client::WatchClient;
 use varve_proto::etcdserverpb::watch_request::RequestUnion;
 use varve_proto::etcdserverpb::{WatchProgressRequest, WatchRequest};
-use varve_sim::history::{Span, Watch};
+use varve_sim::history::Span;
+use varve_sim::history::watch::Watch;
 
 use super::convert::{batch, create};
 use super::{PATIENCE, Shared};

@@ -1,7 +1,7 @@
 //! What the operator does: the procedures of the guide, and the remedies that end an episode.
 use std::io::Read as _;
 
-use varve_rpc::RpcError;
+use varve_proto::rpc::RpcError;
 use varve_server::stepped::{Member, Request};
 use varve_server::{EngineKind, StartError};
 use varve_state::{Changes, Identity, InitialCluster, MemberPlace, create};
