@@ -245,8 +245,8 @@ class Manifests(Release):
             ({"tls": {"source": "existing"}, "auth": {"enabled": False}}, ["db-member-tls"], ['"Secret"', "db-auth"]),
             ({"tls": cert_manager | {"clientCertAuth": False}}, ['"Certificate"'], ["db-root-tls"]),
             ({"replicas": 5, "tls": {"clientCertAuth": False}}, ["--join-password-file"], ["--join-cert-file"]),
-            ({"tls": {"clientCertAuth": False}}, ["ETCD_REQUIRE_AUTH"], []),
-            ({"tls": {"clientCertAuth": False}, "auth": {"enabled": False}}, [], ["ETCD_REQUIRE_AUTH"]),
+            ({"tls": {"clientCertAuth": False}}, ["ETCD_ROOT_PASSWORD_FILE"], []),
+            ({"tls": {"clientCertAuth": False}, "auth": {"enabled": False}}, [], ["ETCD_ROOT_PASSWORD_FILE"]),
             (everything, ["PodMonitor", "VarveNoLeader", "panels", '"team"', "db-4="], ['"Secret"']),
             (everything | {"restore": ["restore"], "clusterToken": "2"}, ["db-restore-4"], ["StatefulSet"]),
         ]

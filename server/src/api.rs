@@ -110,7 +110,7 @@ impl Api {
         if outvoted::forbids(&self.core, ctx.method) {
             return Err(outvoted::refusal(ctx));
         }
-        before_auth::check(&self.core, ctx.method)?;
+        before_auth::check(&self.core, ctx)?;
         self.count(ctx)?;
         if ctx.requires_leader() && leader::is_missing(&self.core) {
             return Err(RpcError::NoLeader.into());
@@ -233,6 +233,7 @@ async fn administer(
     ctx: &RequestCtx,
     message: Bytes,
 ) -> Result<EncodedMessage, Status> {
+    before_auth::prepare(core, ctx, &message).await?;
     check_cluster_has(core, ctx.method).await?;
     match ctx.method {
         Method::Compact => kv::compact(core, decode(message)?).await,

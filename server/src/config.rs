@@ -45,6 +45,7 @@ use varve_diagnosis::advice::Advice;
 use varve_diagnosis::remedy::{Remedy, Subject};
 use varve_settings::flags::Flags;
 use varve_settings::gates::Gates;
+use varve_settings::protections::RequiredAuth;
 use varve_settings::sources::{self, Request};
 use varve_state::directory::{absolute, subject};
 use varve_state::layout::DataDir;
@@ -153,8 +154,8 @@ pub struct Config {
     pub auto_repair: bool,
     /// Whether a member that lost its WAL rejoins with a new ID.
     pub auto_rejoin: bool,
-    /// Whether this member serves no keys until authentication is enabled.
-    pub require_auth: bool,
+    /// The setting that keeps this member from serving keys while authentication is disabled.
+    pub required_auth: Option<RequiredAuth>,
     /// Whether this member serves like a follower while it is a learner.
     pub serve_as_learner: bool,
     /// The healthy voter with the highest priority leads. 0 marks an arbiter.

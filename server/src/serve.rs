@@ -22,7 +22,7 @@ use crate::duties::{self, corruption, join_check, promotion, publish, versions};
 use crate::listen::own_certificates;
 use crate::listen::peer_http::answer_early;
 use crate::listen::ports::Ports;
-use crate::member::core::{AWAITS_AUTH, Core};
+use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::peers::callers::Callers;
 use crate::peers::routes::Early;
@@ -204,8 +204,8 @@ async fn serve(
         repair.finish();
         let connector = listeners::accept(core, ports, running, &mut tasks.clients);
         listeners::announce(core);
-        if core.awaits_auth() {
-            tracing::warn!("{AWAITS_AUTH}");
+        if let Some(required) = core.awaits_auth() {
+            tracing::warn!("{required}");
         }
         if core.config().log_format == LogFormat::Plain {
             banner::print(core.config());

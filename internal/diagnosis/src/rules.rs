@@ -1,5 +1,6 @@
 //! What is wrong with a cluster, and what to do about it: for the console's first page and for `varvectl doctor`.
 mod alarms;
+mod auth;
 mod certificates;
 mod checklist;
 mod comparisons;
@@ -182,6 +183,7 @@ pub fn diagnose(
     found.extend(members.iter().filter_map(identity::lacks_peers));
     found.extend(replication(members));
     found.extend(storage::diagnose(members, &cluster));
+    found.extend(auth::diagnose(members, &cluster));
     found.extend(denials::diagnose(members, &cluster));
     found.extend(handshakes::diagnose(members));
     found.sort_by_key(|finding| finding.weight);

@@ -223,6 +223,15 @@ impl<'a> Invocation<'a> {
             .any(|(flag, _)| flag.get_long() == Some(name))
     }
 
+    /// The values of the flag with this long name.
+    pub fn values(&self, name: &str) -> Vec<String> {
+        let flags = self.flags.iter();
+        let named = flags.filter(|(flag, _)| flag.get_long() == Some(name));
+        named
+            .map(|(_, value)| value.to_string_lossy().into_owned())
+            .collect()
+    }
+
     /// Whether the switch with this long name has been turned on.
     pub fn is_on(&self, name: &str) -> bool {
         let mut flags = self.flags.iter();

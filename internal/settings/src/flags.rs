@@ -229,8 +229,8 @@ settings! {
         /// Skip checking a peer's source address against its certificate's subject alternative names
         peer_skip_client_san_verification: bool = "false", BOOL,
             key("peer-transport-security.skip-client-san-verification"), was_experimental();
-        /// Serve no keys until authentication is enabled (default: false, unless a variable such as ETCD_ROOT_PASSWORD asks for it)
-        require_auth: bool, BOOL, varve_only();
+        /// Serve no keys until authentication is enabled with the root password in this file (default: the value of ETCD_ROOT_PASSWORD, if set)
+        root_password_file: String, text("FILE"), varve_only();
         /// Auth token type: simple, or jwt,sign-method=..,pub-key=..,priv-key=..,ttl=..
         auth_token: String = "simple", text("KIND"), empty_is_a_value();
         /// Seconds of inactivity before a simple auth token expires

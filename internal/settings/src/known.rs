@@ -101,8 +101,12 @@ pub fn is_removed(name: &str) -> bool {
         )
 }
 
+/// It has no flag or key, because command lines and settings are printed.
+pub(crate) const ROOT_PASSWORD: &str = "ETCD_ROOT_PASSWORD";
+
 /// Variables that start with `ETCD_` and belong to something else than a flag.
-pub(crate) const FOREIGN_VARIABLES: &[&str] = &["ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY"];
+pub(crate) const FOREIGN_VARIABLES: &[&str] =
+    &[ROOT_PASSWORD, "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY"];
 
 /// What the help says of flags that are not as in etcd.
 pub(crate) fn differences() -> String {

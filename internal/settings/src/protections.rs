@@ -7,6 +7,7 @@
 mod contents;
 mod effect;
 mod names;
+mod passwords;
 pub mod requests;
 mod values;
 mod words;
@@ -24,6 +25,7 @@ use crate::flags::{Flags, declaration};
 pub use crate::request::{Protection, Side};
 use crate::request::{Request, Source, Subject, has_tls_url};
 use crate::syntax::{Kind, items};
+pub use passwords::RequiredAuth;
 use words::Words;
 
 /// Fails on the first request that is not in effect. Call it after the shorthands are expanded.
@@ -32,15 +34,6 @@ pub fn check(flags: &Flags) -> Result<(), ConfigError> {
     let mut requests = flags.requests.iter();
     let dropped = requests.find(|request| !is_in_effect(request, flags));
     dropped.map_or(Ok(()), |request| Err(explain(request, flags)))
-}
-
-/// Whether the member serves no keys until authentication is enabled. Any name that asks for it implies the flag.
-pub fn requires_auth(flags: &Flags) -> bool {
-    let asks =
-        |request: &Request| matches!(request.subject, Subject::Implied(Protection::Passwords));
-    flags
-        .require_auth
-        .unwrap_or_else(|| flags.requests.iter().any(asks))
 }
 
 /// For a command that reads no variables: each protection that one asks for and `flags` lack, with that variable.

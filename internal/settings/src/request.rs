@@ -41,7 +41,7 @@ pub(crate) const PROTECTIONS: &[&str] = &[
     "peer-key-file",
     "peer-trusted-ca-file",
     "prefix-quota",
-    "require-auth",
+    "root-password-file",
     "serve-as-learner",
     "tls-min-version",
     "trusted-ca-file",

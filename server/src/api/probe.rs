@@ -48,7 +48,7 @@ impl Probe for CoreProbe {
     }
 
     fn is_auth_enabled(&self) -> bool {
-        self.core.auth().is_enabled() || self.core.awaits_auth()
+        self.core.auth().is_enabled() || self.core.awaits_auth().is_some()
     }
 
     fn cluster_version(&self) -> Option<String> {
@@ -64,6 +64,8 @@ impl Probe for CoreProbe {
         let raft = core.raft_status();
         let alarms = core.alarms();
         denials::refresh(core);
+        let awaits_auth = &core.metrics().faults().awaits_auth;
+        awaits_auth.set(i64::from(core.awaits_auth().is_some()));
         let reserve_active = &core.metrics().quota().reserve_active;
         reserve_active.set(i64::from(core.is_reserve_active()));
         Sample {

@@ -181,7 +181,7 @@ async fn may_watch(
     options: &WatchOptions,
 ) -> Result<Option<Arc<Client>>, Status> {
     // The stream may have been admitted before authentication was disabled.
-    super::before_auth::check(core, ctx.method)?;
+    super::before_auth::check(core, ctx)?;
     let mut work = Work::new(core, Instant::now());
     (work.key, work.request_bytes) = (options.key.clone(), options.key.len() + options.end.len());
     let who = admit::exempt(&mut work, ctx).await?;

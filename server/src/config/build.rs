@@ -42,7 +42,7 @@ pub(crate) fn build(
     let mut has_shorthands = certs_dir::expand(&mut flags).map_err(invalid)?;
     has_shorthands |= default_listen_all(&mut flags).map_err(invalid)?;
     protections::check(&flags)?;
-    let require_auth = protections::requires_auth(&flags);
+    let required_auth = protections::RequiredAuth::of(&flags);
     let features = features::read(&mut flags, warnings)?;
     let tracing = traces::read(&flags)?;
     let limits = limits::read(&flags)?;
@@ -244,7 +244,7 @@ pub(crate) fn build(
         archive_key_file: flags.archive_key_file.as_ref().map(PathBuf::from),
         auto_repair: flags.auto_repair(),
         auto_rejoin: flags.auto_rejoin(),
-        require_auth,
+        required_auth,
         serve_as_learner: flags.serve_as_learner(),
         leader_priority: flags.leader_priority(),
         is_temporary: false,

@@ -14,7 +14,7 @@ use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER, SlowLog};
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use crate::config::Config;
-use crate::member::core::{AWAITS_AUTH, Core};
+use crate::member::core::Core;
 use crate::observe::metrics::micros;
 
 const MAX_REVISIONS: usize = 1000;
@@ -147,8 +147,8 @@ impl Reports {
         token: Option<&str>,
         certified: Option<&Arc<str>>,
     ) -> Result<bool, Failure> {
-        if self.core.awaits_auth() {
-            return Err((StatusCode::FORBIDDEN, AWAITS_AUTH.to_owned()));
+        if let Some(required) = self.core.awaits_auth() {
+            return Err((StatusCode::FORBIDDEN, required.to_string()));
         }
         if !self.is_auth_enabled() {
             return Ok(true);

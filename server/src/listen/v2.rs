@@ -26,7 +26,7 @@ use percent_encoding::percent_decode_str;
 use varve_rpc::{HttpBody, HttpHandler, Peer};
 
 use super::budget;
-use crate::member::core::{AWAITS_AUTH, Core};
+use crate::member::core::Core;
 use crate::observe::load::Client;
 use answer::Answer;
 use auth::Users;
@@ -114,10 +114,10 @@ impl V2Api {
             let text = format!("{}\n", varve_proto::rpc::OUTVOTED);
             return Err(Answer::text(StatusCode::SERVICE_UNAVAILABLE, &text));
         }
-        if self.core.awaits_auth() {
+        if let Some(required) = self.core.awaits_auth() {
             return Err(Answer::text(
                 StatusCode::FORBIDDEN,
-                &format!("{AWAITS_AUTH}\n"),
+                &format!("{required}\n"),
             ));
         }
         // The paths of etcd's router: with a slash at the end, what is below it belongs to it, too.

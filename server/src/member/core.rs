@@ -23,6 +23,7 @@ use varve_proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, alarm_requ
 use varve_proto::rpc::{RpcError, Status};
 use varve_raftnode::membership::Member;
 use varve_raftnode::{Node, RequestIds};
+use varve_settings::protections::RequiredAuth;
 use varve_state::layout::DataDir;
 use varve_state::log_check::Lineage;
 use varve_vfs::DynFs;
@@ -48,10 +49,6 @@ use crate::observe::metrics::Metrics;
 use crate::observe::watches::Watches;
 use crate::peers::client::PeerClient;
 use crate::peers::links::MemberLinks;
-
-/// Why a member that [awaits authentication](Core::awaits_auth) refuses a request.
-pub(crate) const AWAITS_AUTH: &str = "this member serves no keys until authentication is enabled, because of --require-auth \
-    or a variable such as ETCD_ROOT_PASSWORD: run `varvectl auth enable --root-password-file FILE`, or start it with --require-auth=false";
 
 /// A read round that takes longer is counted as slow.
 const SLOW_READ_INDEX: Duration = Duration::from_secs(1);
@@ -402,9 +399,10 @@ impl Core {
         &self.parts.auth
     }
 
-    /// Whether the settings ask for authentication, but it is disabled.
-    pub(crate) fn awaits_auth(&self) -> bool {
-        self.config().require_auth && !self.auth().is_enabled()
+    /// The setting that requires authentication, while that is disabled.
+    pub(crate) fn awaits_auth(&self) -> Option<&RequiredAuth> {
+        let required = self.config().required_auth.as_ref();
+        required.filter(|_| !self.auth().is_enabled())
     }
 
     /// Reasons for which the health service says that this member does not serve, counted.

@@ -182,6 +182,19 @@ fn a_misspelled_tls_variable_does_not_select_plaintext() {
             "1\n",
         ),
         (
+            "export VAVRECTL_CACERT=ca; ctl put k v || echo refused",
+            "refused\n",
+        ),
+        (
+            r#"export ETCDCTL_ENDPOINT=https://127.0.0.1:1; ctl put k v; ETCDCTL_ENDPOINTS=$URL "$CTL" put k v 2>&1 | tail -1"#,
+            "OK\nError: ETCDCTL_ENDPOINT would have no effect on TLS; list only https URLs in ETCDCTL_ENDPOINTS, or unset it\n",
+        ),
+        // This error comes after the check of the variables, and before any connection.
+        (
+            r#"ETCDCTL_USE_TLS=true "$CTL" --endpoints https://127.0.0.1:1 --cert-name a put k v 2>&1 | tail -1"#,
+            "Error: --cert-name requires --certs-dir\n",
+        ),
+        (
             "export ETCDCTL_USE_SSL=yes; ctl put k v || echo refused",
             "refused\n",
         ),

@@ -39,3 +39,16 @@ fn a_denial_on_any_member_is_one_finding() {
     assert!(found.len() == 1 && found[0].is_bad(), "{found:#?}");
     assert!(found[0].steps[0].ends_with("m1, m3."), "{found:#?}");
 }
+
+#[test]
+fn members_that_wait_for_authentication_are_named() {
+    let metrics = [
+        "varve_server_awaits_auth 1",
+        "varve_server_awaits_auth 0",
+        "",
+    ];
+    let mut found = findings(metrics, [Some(1); 3]);
+    found.retain(|it| it.what.starts_with("Authentication"));
+    assert!(found.len() == 1 && found[0].is_bad(), "{found:#?}");
+    assert!(found[0].what.ends_with(": m1"), "{found:#?}");
+}

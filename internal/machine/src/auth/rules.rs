@@ -108,6 +108,11 @@ impl Rules {
         Ok(user.record.password.clone())
     }
 
+    /// What a user's record holds in place of the password, even while authentication is disabled.
+    pub fn stored_hash(&self, name: impl AsRef<[u8]>) -> Option<Bytes> {
+        self.user(name).map(|user| user.record.password.clone())
+    }
+
     /// Whether `who` may read or write all keys of a range; of one key when `range_end` is empty.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use std::collections::BTreeMap;
 use super::yaml::{self, Value};
 use crate::flags::DECLARATIONS;
 use crate::known;
+use crate::spelling::{letters, typos};
 use crate::syntax::Kind::{self, Block, Bool, Count, Nanoseconds, Number, Text, Texts};
 
 /// One value of the file, as the flag of that name takes it.
@@ -48,12 +49,28 @@ pub fn read(text: &str) -> Result<Settings, String> {
 }
 
 /// Every value in the file with the dotted path of its key, including those that [`read`] skips or replaces.
+/// A template's values appear only where its aliases put them.
 pub fn all_keys(text: &str) -> Vec<(String, String)> {
     let mut keys = Vec::new();
-    for document in yaml::documents(text) {
-        flatten("", &document, &mut keys);
+    let (documents, aliased) = yaml::documents(text);
+    for document in &documents {
+        flatten("", document, &mut keys);
+    }
+    for template in aliased.iter().filter(|path| is_template(path)) {
+        let inside = format!("{template}.");
+        keys.retain(|(path, _)| path != template && !path.starts_with(&inside));
     }
     keys
+}
+
+/// Whether the key of an anchor only holds it. One that names a side or resembles a setting asks for something itself.
+fn is_template(path: &str) -> bool {
+    let top_level = |path: &str| letters(path.split('.').next().unwrap_or(path));
+    let (name, top) = (letters(path), top_level(path));
+    let mut keys = DECLARATIONS.iter().filter_map(|it| it.key.as_deref());
+    !name.contains("client")
+        && !name.contains("peer")
+        && keys.all(|key| typos(&top, &top_level(key)).is_none())
 }
 
 fn flatten(path: &str, value: &Value, keys: &mut Vec<(String, String)>) {

@@ -53,6 +53,10 @@ enum Inside {
 struct Reader {
     open: Vec<Open>,
     anchors: BTreeMap<usize, Value>,
+    /// The dotted path of each anchor that is the value of a key.
+    paths: BTreeMap<usize, String>,
+    /// The paths of the anchors that an alias has used.
+    aliased: Vec<String>,
     copies: usize,
     /// The document's value, once it is complete.
     root: Option<Value>,
@@ -79,8 +83,8 @@ pub(super) fn parse(text: &str) -> Result<Value, String> {
     Ok(reader.root.unwrap_or(Value::Null))
 }
 
-/// Reads every document of `text`, up to the first error.
-pub(super) fn documents(text: &str) -> Vec<Value> {
+/// Reads every document of `text`, up to the first error. Also returns the dotted paths of the values that aliases copy.
+pub(super) fn documents(text: &str) -> (Vec<Value>, Vec<String>) {
     let text = spacing::normalize(text);
     let (mut reader, mut documents) = (Reader::default(), Vec::new());
     let mut parser = Parser::new_from_str(&text);
@@ -90,7 +94,7 @@ pub(super) fn documents(text: &str) -> Vec<Value> {
         }
         documents.extend(reader.root.take());
     }
-    documents
+    (documents, reader.aliased)
 }
 
 impl Reader {
@@ -104,6 +108,7 @@ impl Reader {
                 let value = self.anchors.get(&id).cloned();
                 let value = value.ok_or("an alias refers to its own anchor")?;
                 self.count(&value)?;
+                self.aliased.extend(self.paths.remove(&id));
                 self.place(value, 0)
             }
             Event::SequenceStart(anchor, _) => self.open(anchor, Inside::List(Vec::new())),
@@ -135,6 +140,13 @@ impl Reader {
         if anchor != 0 {
             self.count(&value)?;
             self.anchors.insert(anchor, value.clone());
+            let keys = self.open.iter().map(|open| match &open.inside {
+                Inside::Map(_, key) => key.as_deref(),
+                Inside::List(_) => None,
+            });
+            if let Some(keys) = keys.collect::<Option<Vec<_>>>() {
+                self.paths.insert(anchor, keys.join("."));
+            }
         }
         match self.open.last_mut().map(|open| &mut open.inside) {
             None => self.root = Some(value),

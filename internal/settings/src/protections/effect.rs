@@ -37,6 +37,7 @@ impl Protection {
             _ if name.contains("-allowed-") => Self::AllowedNames(side),
             "archive-key-file" => Self::ArchiveEncryption,
             "cipher-suites" => Self::CipherSuites,
+            "root-password-file" => Self::Passwords,
             _ => return None,
         })
     }
@@ -57,7 +58,7 @@ impl Protection {
                 side.pick("client-cert-allowed-cn", "peer-cert-allowed-cn"),
                 side.pick("client-cert-allowed-hostname", "peer-cert-allowed-hostname"),
             ],
-            Self::Passwords => vec!["require-auth"],
+            Self::Passwords => vec!["root-password-file"],
             Self::Join => vec!["join"],
             Self::CipherSuites => vec!["cipher-suites"],
             Self::Tls13 => vec!["tls-min-version"],
@@ -81,7 +82,7 @@ impl Protection {
             Self::CipherSuites => is_set() || Self::Tls13.is_in_effect(flags),
             Self::ArchiveEncryption => is_set() || !flags.is_on("archive"),
             Self::ConfigFile => flags.from_file,
-            // Refusing to start would also keep a setup script from enabling authentication. See `requires_auth`.
+            // Refusing to start would also keep a setup script from enabling authentication. See `RequiredAuth`.
             Self::Passwords => true,
             _ => is_set(),
         }

@@ -36,7 +36,9 @@ fn normalize(name: &str) -> String {
 pub(super) fn strip_prefix(name: &str) -> Option<&str> {
     let (prefix, rest) = name.split_once(['_', '-'])?;
     let prefix = letters(prefix);
-    (prefix == "varve" || typos(&prefix, "etcd").is_some()).then_some(rest)
+    typos(&prefix, "etcd")
+        .or(typos(&prefix, "varve"))
+        .map(|_| rest)
 }
 
 /// The setting whose name is closest to `name`, unless none is close.

@@ -8,7 +8,9 @@ use std::collections::BTreeMap;
 use super::words::Words;
 use super::{contents, names};
 use crate::flags::declaration;
+use crate::known::ROOT_PASSWORD;
 use crate::request::{Protection, Request, Side, Source, Subject, is_off, is_protection};
+use crate::spelling::{letters, typos};
 use crate::syntax::items;
 use crate::variables;
 
@@ -43,6 +45,10 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
         let subjects = match names::of_variable(name) {
             Some(setting) if variables::is_for_script(&setting.name, value) => continue,
             Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
+            // Any text is a password, even "no" or a flag.
+            None if name == ROOT_PASSWORD && !value.is_empty() => {
+                vec![Subject::Implied(Protection::Passwords)]
+            }
             None if is_service_link(rest, value) || (&**name, &**value) == FLATCAR_ROOTS => {
                 continue;
             }
@@ -165,6 +171,7 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     let words = Words::of(name);
     let side = side.max(words.side());
     let closest = names::closest(name, side).map(|setting| setting.name.as_str());
+    let closest = closest.or_else(|| words.setting());
     if items(value).next().is_none()
         || closest.is_some_and(|name| variables::is_for_script(name, value))
     {
@@ -178,8 +185,9 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     };
     let is_switch =
         ["1", "enabled", "on", "password", "true", "yes"].contains(&&*value.to_ascii_lowercase());
-    if is_on && is_switch && words.has("auth authentication password* rbac") && !words.has_caller()
-    {
+    let enables_auth =
+        is_switch && words.has("auth authentication password* rbac") && !words.has_caller();
+    if is_on && (enables_auth || typos(&letters(name), "rootpassword").is_some()) {
         implied.push(Protection::Passwords);
     }
     if matches!(value, "1.3" | "TLS1.3" | "TLSv1.3")

@@ -1,6 +1,9 @@
 //! Compares the value that a request asks for with the one in effect.
 
 use std::path::Path;
+use std::time::Duration;
+
+use varve_syntax::parse_duration;
 
 use crate::flags::{Flags, declaration};
 use crate::request::{Request, Source, Subject};
@@ -24,7 +27,7 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
     let is_valid = wanted.set(name, asked).is_ok();
     match name {
         // Any member's URL keeps this one from creating a cluster.
-        "join" | "require-auth" | "serve-as-learner" => flags.is_on(name),
+        "join" | "serve-as-learner" => flags.is_on(name),
         // A repeated key adds to the list.
         "prefix-quota" | "user-rate-limit"
             if matches!(
@@ -34,12 +37,12 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
         {
             flags.is_on(name)
         }
+        "auth-token-ttl" => lifetime(asked).is_some_and(|asked| token_lifetime(flags) <= asked),
         _ if !is_valid => false,
         "archive-keep" => flags.archive_keep() == wanted.archive_keep(),
         "archive-lag" => flags.archive_lag() == wanted.archive_lag(),
         "archive-max-bytes" => flags.archive_max_bytes() == wanted.archive_max_bytes(),
         "auth-token" => is_subset(asked, applied) && is_subset(applied, asked),
-        "auth-token-ttl" => flags.auth_token_ttl() <= wanted.auth_token_ttl(),
         "bcrypt-cost" => flags.bcrypt_cost() >= wanted.bcrypt_cost(),
         "prefix-quota" => has_all(
             flags.prefix_quota.as_deref(),
@@ -52,6 +55,22 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
         // The rest are lists of what is allowed.
         _ => flags.is_on(name) && is_subset(applied, asked),
     }
+}
+
+/// Reads seconds as `--auth-token-ttl` does, or a duration as in a JWT's options.
+fn lifetime(text: &str) -> Option<Duration> {
+    let mut flags = Flags::default();
+    match flags.set("auth-token-ttl", text) {
+        Ok(()) => Some(Duration::from_secs(flags.auth_token_ttl())),
+        Err(_) => parse_duration(text).ok(),
+    }
+}
+
+/// The shorter of the lifetimes that are set for simple tokens and for JWTs.
+fn token_lifetime(flags: &Flags) -> Duration {
+    let options = flags.auth_token();
+    let of_jwt = items(&options).filter_map(|option| lifetime(option.strip_prefix("ttl=")?));
+    of_jwt.fold(Duration::from_secs(flags.auth_token_ttl()), Ord::min)
 }
 
 /// Whether a setting names the file at `path`, or a TLS file in that directory.

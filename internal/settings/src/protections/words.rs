@@ -58,6 +58,15 @@ impl Words {
         self.has("disable* empty no none without")
     }
 
+    /// The setting that these words describe, among those that always have a value and protect only through it.
+    pub(super) fn setting(&self) -> Option<&'static str> {
+        if self.has("token* jwt") && self.has("ttl lifetime expir*") {
+            Some("auth-token-ttl")
+        } else {
+            (self.has("bcrypt* password*") && self.has("cost rounds")).then_some("bcrypt-cost")
+        }
+    }
+
     /// The protections that these words ask for on `side`, the most specific first.
     pub(super) fn protections(&self, side: Side) -> Vec<Protection> {
         // Neither value of such a switch asks for more than the defaults.

@@ -4,7 +4,7 @@
 {{- $url := include "varve.url" (list . "$(POD_NAME)") }}
 {{- $hasPeers := gt (include "varve.size" . | int) 1 }}
 {{- $hasRootCert := and (eq $scheme "https") .Values.tls.clientCertAuth }}
-{{- $needsPassword := and .Values.replicas .Values.auth.enabled (not $hasRootCert) -}}
+{{- $needsPassword := and .Values.auth.enabled (not $hasRootCert) -}}
 metadata:
   labels:
     {{- include "varve.selector" . | nindent 4 }}
@@ -75,9 +75,9 @@ spec:
             fieldRef: {fieldPath: metadata.name}
         - {name: ETCDCTL_ENDPOINTS, value: "{{ $url }}:2379"}
         {{- include "varve.clientEnv" . | nindent 8 }}
-        {{- if and .Values.auth.enabled (not $hasRootCert) }}
+        {{- if $needsPassword }}
         # Any client can connect before the Job has enabled authentication.
-        - {name: ETCD_REQUIRE_AUTH, value: "true"}
+        - {name: ETCD_ROOT_PASSWORD_FILE, value: /etc/varve/auth/password}
         {{- end }}
         {{- range .Values.extraEnv }}
         - {{ toJson . }}

@@ -15,7 +15,6 @@ use varve_vfs::RealFs;
 use super::releases;
 use super::report::Report;
 use crate::config::{Config, EngineKind};
-use crate::member::core::AWAITS_AUTH;
 use crate::start::dry_run::{self, DryRun};
 
 /// A running member may be halfway through a write or purge, so a failure must repeat to count.
@@ -40,8 +39,10 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
         (Ok(None), Some(cause)) => report.error(cause),
         (Ok(None), None) => {}
     }
-    if config.require_auth && found.as_ref().is_some_and(|it| !it.is_auth_enabled) {
-        report.error(AWAITS_AUTH);
+    if let Some(required) = &config.required_auth
+        && found.as_ref().is_some_and(|it| !it.is_auth_enabled)
+    {
+        report.error(required.to_string());
     }
     found
 }

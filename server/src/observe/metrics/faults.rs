@@ -55,6 +55,7 @@ pub(crate) struct Faults {
     pub(crate) scrub_deadline: IntGauge,
     pub(crate) hash_mismatch: IntGauge,
     pub(crate) outvoted: IntGauge,
+    pub(crate) awaits_auth: IntGauge,
     pub(crate) uncompared_peers: IntGauge,
     pub(crate) matched_revision: IntGaugeVec,
     pub(crate) matched_time: IntGaugeVec,
@@ -101,6 +102,10 @@ impl Faults {
             scrub_deadline: r.gauge("varve_scrub_deadline_timestamp_seconds", "When the next scrub pass should have ended; 0 if the scrub is off."),
             hash_mismatch: r.gauge("varve_hash_mismatch", "Whether a peer's data differed when it was last compared."),
             outvoted: r.gauge("varve_server_outvoted", "Whether the member serves no clients, because its data differs from a quorum's."),
+            awaits_auth: r.gauge(
+                "varve_server_awaits_auth",
+                "Whether this member serves no keys because authentication is required but disabled.",
+            ),
             uncompared_peers: r.gauge("varve_hash_uncompared_peers", "Voters that the last background comparison could not compare."),
             matched_revision: r.gauges("varve_hash_matched_revision", "The last revision at which the peer's data matched; 0 if none.", &["peer"]),
             matched_time: r.gauges("varve_hash_matched_timestamp_seconds", "When the peer's data last matched; 0 if never.", &["peer"]),

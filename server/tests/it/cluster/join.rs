@@ -139,6 +139,27 @@ fn needs_the_root_password(founder: Program) -> Group {
 }
 
 #[test]
+fn joining_waits_until_required_authentication_is_enabled() {
+    let mut group = Group::new(vec![binary()]).unwrap();
+    let file = group.dir.path().join("password");
+    std::fs::write(&file, "secret\n").unwrap();
+    let flag = |name| format!("--{name}-password-file={}", file.display());
+    group.flags = vec!["--bcrypt-cost=4".to_owned(), flag("root")];
+    group.start_all();
+    let seat = joiner(&mut group, &[0]);
+    group.seats[seat].flags.push(flag("join"));
+    start(&mut group, seat);
+    wait_logged(&group, seat, "cannot join the cluster yet");
+    assert_eq!(roles(&group), (1, 0));
+
+    group.ctl(&[0], &["user", "add", "root:secret"]);
+    group.ctl(&[0], &["auth", "enable"]);
+    group.ctl_flags.push("--user=root:secret".to_owned());
+    group.ctl_at_last(&[0], &["put", "key", "value"]);
+    assert_serves(&group, seat);
+}
+
+#[test]
 fn joining_needs_the_root_password() {
     let mut group = needs_the_root_password(binary());
     // A rejoin needs none.

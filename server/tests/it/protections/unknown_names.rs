@@ -68,6 +68,7 @@ fn one_telling_word_is_enough_among_any_others() {
                 "ETCD_MY_{}_LOCATION",
                 "varve_{}_v2",
                 "ECTD_CFG_{}",
+                "VAVRE_{}",
             ] {
                 let name = name.replace("{}", word);
                 needs(&format!("{name}=x"), base, cure);
@@ -204,4 +205,26 @@ fn a_value_can_ask_for_a_protection() {
         "",
     );
     needs("ETCD_JOIN_URL=http://a:1", "", "--join=http://a:1");
+}
+
+#[test]
+fn another_name_for_a_limit_needs_a_value_that_is_as_strict() {
+    needs("ETCD_TOKEN_TTL=60", "", "ETCD_AUTH_TOKEN_TTL=30");
+    needs("ETCD_JWT_EXPIRY=1m", "", "--auth-token=jwt,ttl=1m");
+    needs("ETCD_BCRYPT_ROUNDS=12", "", "ETCD_BCRYPT_COST=12");
+    accepted("ETCD_TOKEN_TTL=10m ETCD_LEASE_TTL=5 ETCD_TOKEN=abc", "");
+}
+
+#[test]
+fn an_anchor_counts_where_its_aliases_are() {
+    let tls = "&tls {cert-file: c, key-file: k, trusted-ca-file: ca, client-cert-auth: true}\n";
+    let peers = "listen-peer-urls: https://127.0.0.1:2\npeer-transport-security: *tls\n";
+    for key in ["x-tls:", "templates:\n  tls:"] {
+        accepted("", &format!("{key} {tls}{peers}"));
+    }
+    refused("", &format!("x-tls: {tls}"), &["the key x-tls."]);
+    refused("", &format!("x-tls: {tls}ssl: *tls"), &["the key ssl."]);
+    for key in ["client-tls", "clent-transport-security"] {
+        refused("", &format!("{key}: {tls}{peers}"), &[key]);
+    }
 }

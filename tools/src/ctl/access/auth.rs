@@ -18,7 +18,7 @@ use crate::ctl::output::{Answer, say};
 /// User and role of whoever may do everything.
 const ROOT: &str = "root";
 const NO_ROOT_ROLE: &str = "etcdserver: root user does not have root role";
-const USER_NOT_FOUND: &str = "etcdserver: user name not found";
+const USER_EXISTS: &str = "etcdserver: user name already exists";
 const ROLE_EXISTS: &str = "etcdserver: role name already exists";
 
 #[derive(Debug, Args)]
@@ -132,19 +132,21 @@ async fn enable_with_password(context: &Context, path: &Path) -> Result<(), Fail
 
 async fn replace_root(client: &Client, password: &str) -> Result<(), Error> {
     let root = || ROOT.to_owned();
-    // A password change would have no effect on a user that was created with --no-password.
-    ignore(
-        USER_NOT_FOUND,
-        client
-            .user_delete(AuthUserDeleteRequest { name: root() })
-            .await,
-    )?;
     let user = AuthUserAddRequest {
         name: root(),
         password: password.to_owned(),
         ..AuthUserAddRequest::default()
     };
-    client.user_add(user).await?;
+    // A member that waits for authentication replaces the user itself, and admits no deletion.
+    match client.user_add(user.clone()).await {
+        // A password change would have no effect on a user that was created with --no-password.
+        Err(Error::Status(status)) if status.message == USER_EXISTS => {
+            let delete = AuthUserDeleteRequest { name: root() };
+            client.user_delete(delete).await?;
+            client.user_add(user).await?
+        }
+        other => other?,
+    };
     ignore(
         ROLE_EXISTS,
         client.role_add(AuthRoleAddRequest { name: root() }).await,

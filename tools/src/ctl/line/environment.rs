@@ -1,5 +1,8 @@
 //! `ETCDCTL_` variables: each stands for the global flag of its name.
+use std::path::Path;
+
 use clap::ArgAction;
+use varve_client::{Endpoint, TlsPolicy};
 use varve_settings::protections::Protection;
 use varve_settings::protections::requests::of_client_variable;
 use varve_settings::spelling::{letters, typos};
@@ -26,8 +29,8 @@ pub(crate) fn variable(flag: &str) -> String {
 fn strip_prefix(name: &str) -> Option<&str> {
     let (prefix, rest) = name.split_once('_')?;
     let prefix = letters(prefix);
-    (prefix == "varvectl" || typos(&prefix, "etcdctl").is_some() && prefix != "etcdutl")
-        .then_some(rest)
+    let is_close = typos(&prefix, "etcdctl").or(typos(&prefix, "varvectl"));
+    (is_close.is_some() && !prefix.ends_with("utl")).then_some(rest)
 }
 
 /// Sets inherited flags from the environment.
@@ -42,6 +45,7 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
         );
     // Templates repeat the default in a variable, so only the flag shows that the user wants plaintext.
     let chooses_plaintext = invocation.is_on("insecure-transport");
+    let chooses_endpoints = invocation.is_set("endpoints");
     let flags = invocation.inherited_flags();
     let mut variables: Vec<_> = std::env::vars_os()
         .filter_map(|(name, value)| Some((name.into_string().ok()?, value)))
@@ -91,47 +95,83 @@ pub(crate) fn apply(invocation: &mut Invocation<'_>) -> Result<(), Failure> {
     if is_offline || chooses_plaintext {
         return Ok(());
     }
-    (unknown.iter())
-        .try_for_each(|(name, value)| reject_unused_tls(invocation, name, &value.to_string_lossy()))
+    for (name, value) in &unknown {
+        let value = value.to_string_lossy();
+        let rest = strip_prefix(name).unwrap_or(name);
+        if !is_secure_endpoint(rest, &value) {
+            reject_unused_tls(invocation, name, &value)?;
+        } else if !chooses_endpoints {
+            require_tls(invocation, name)?;
+        }
+    }
+    Ok(())
 }
 
-/// Fails if the unknown variable `name` asks for TLS, or for a CA, and no flag provides that.
+fn resembles(name: &str, flag: &str) -> bool {
+    typos(&letters(name), &letters(flag)).is_some()
+}
+
+fn is_secure_endpoint(name: &str, value: &str) -> bool {
+    let names = ["endpoints", "host", "peers", "server", "url"];
+    (value.starts_with("https://") || value.starts_with("unixs:"))
+        && (letters(name).contains("endpoint") || names.iter().any(|it| resembles(name, it)))
+}
+
+/// Fails unless the connections to all endpoints use TLS, as the unknown variable `name` asks.
+fn require_tls(invocation: &Invocation<'_>, name: &str) -> Result<(), Failure> {
+    let files = ["cacert", "cert", "certs-dir"];
+    let has_tls_flags = files.iter().any(|flag| invocation.is_set(flag))
+        || invocation.is_on("insecure-skip-tls-verify")
+        || invocation.values("insecure-transport") == ["false"];
+    let mut endpoints = invocation.values("endpoints");
+    for endpoint in &mut endpoints {
+        *endpoint = endpoint.trim().to_owned();
+    }
+    let policy = TlsPolicy::new(has_tls_flags, &endpoints);
+    let valid = endpoints
+        .iter()
+        .filter_map(|it| it.parse::<Endpoint>().ok());
+    let is_secure = valid.map(|it| policy.is_secure(&it)).min();
+    if is_secure.unwrap_or(has_tls_flags) {
+        return Ok(());
+    }
+    let advice = format!("list only https URLs in {}", variable("endpoints"));
+    Err(without_effect(name, &advice))
+}
+
+/// Fails if the unknown variable `name` asks for TLS, or for a certificate or a CA, and the flags do not provide that.
 fn reject_unused_tls(invocation: &Invocation<'_>, name: &str, value: &str) -> Result<(), Failure> {
     let rest = strip_prefix(name).unwrap_or(name);
-    let resembles = |flag: &&str| typos(&letters(rest), &letters(flag)).is_some();
+    let is_like = |flag: &&str| resembles(rest, flag);
     let asked = of_client_variable(rest, value);
     let asks_for_ca = asked
         .iter()
         .any(|it| matches!(it, Protection::Authentication(_)));
     let asks_for_tls = asked.iter().any(|it| matches!(it, Protection::Tls(_)));
-    let is_secure_endpoint = (value.starts_with("https://") || value.starts_with("unixs:"))
-        && (letters(rest).contains("endpoint")
-            || ["endpoints", "host", "peers", "server", "url"]
-                .iter()
-                .any(resembles));
-    let providers: &[&str] = if is_secure_endpoint {
-        &["endpoints", "cacert", "cert", "certs-dir"]
-    } else if asks_for_ca || resembles(&"cacert") {
+    let names_file = letters(rest).contains("cert") || Path::new(value).exists();
+    let providers: &[&str] = if asks_for_ca || is_like(&"cacert") {
         &["cacert", "certs-dir"]
-    } else if asks_for_tls
-        || ["cert", "certs-dir", "insecure-transport"]
-            .iter()
-            .any(resembles)
-    {
+    } else if asks_for_tls && names_file || ["cert", "certs-dir"].iter().any(is_like) {
         &["cert", "cacert", "certs-dir"]
+    } else if asks_for_tls || is_like(&"insecure-transport") {
+        return require_tls(invocation, name);
     } else {
         return Ok(());
     };
     if providers.iter().any(|flag| invocation.is_set(flag)) {
         return Ok(());
     }
-    let advice = match providers.iter().copied().find(resembles) {
+    let advice = match providers.iter().copied().find(is_like) {
         Some(flag) => format!("rename it to {}", variable(flag)),
         None => {
             let names: Vec<_> = providers.iter().map(|flag| variable(flag)).collect();
             format!("use one of {} instead", names.join(", "))
         }
     };
+    Err(without_effect(name, &advice))
+}
+
+fn without_effect(name: &str, advice: &str) -> Failure {
     let text = format!("{name} would have no effect on TLS; {advice}, or unset it");
-    Err(Failure::new(Exit::Error, text))
+    Failure::new(Exit::Error, text)
 }
