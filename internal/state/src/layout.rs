@@ -36,8 +36,8 @@ pub const SNAP: &str = "snap";
 pub const REPAIR_JOURNAL: &str = "repair";
 /// Files that a repair moved aside.
 pub const QUARANTINE: &str = "corrupt";
-const ARCHIVE_REJECTED: &str = "archive-rejected";
 const FORCED: &str = "forced";
+const OVERRIDE: &str = "override";
 const IDENTITY: &str = "identity";
 const JOIN: &str = "join";
 const JOINED_VERSION: &str = "joined-version";
@@ -53,6 +53,7 @@ pub const MEMBER_ENTRIES: [&str; 17] = [
     REPAIR_JOURNAL,
     QUARANTINE,
     FORCED,
+    OVERRIDE,
     IDENTITY,
     JOIN,
     JOINED_VERSION,
@@ -64,7 +65,6 @@ pub const MEMBER_ENTRIES: [&str; 17] = [
     "archive",
     "archive-origin",
     "archive-outvoted",
-    ARCHIVE_REJECTED,
 ];
 
 // In `member/snap`.
@@ -165,9 +165,9 @@ impl DataDir {
         self.member().join(FORCED)
     }
 
-    /// The members whose archived data an operator has rejected.
-    pub fn archive_rejected(&self) -> PathBuf {
-        self.member().join(ARCHIVE_REJECTED)
+    /// Records that an operator has kept this member's outvoted data, and lists the members whose data that rejected.
+    pub fn override_record(&self) -> PathBuf {
+        self.member().join(OVERRIDE)
     }
 
     /// The cluster ID and the member ID of a member with a separate WAL.

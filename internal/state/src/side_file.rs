@@ -78,10 +78,10 @@ impl SideFile {
             without: "--force-new-cluster removes all other members again",
         },
     };
-    pub const ARCHIVE_REJECTED: Self = Self {
-        path: DataDir::archive_rejected,
+    pub const OVERRIDE: Self = Self {
+        path: DataDir::override_record,
         policy: Policy::OnlyRecord {
-            without: "restores can use the data that was rejected in favor of this member's, unless it has archived since",
+            without: "new members and restores can get the data that was rejected in favor of this member's",
         },
     };
     pub const JOURNAL: Self = Self {

@@ -52,7 +52,7 @@ impl Fence {
                 Some(stored.unwrap_or(Verdict { auth_differs: true }))
             }
         };
-        let rejected = SideFile::ARCHIVE_REJECTED.read(&fs, &dir)?.found();
+        let rejected = SideFile::OVERRIDE.read(&fs, &dir)?.found();
         let fence = Self {
             fs,
             path,
@@ -123,7 +123,7 @@ impl Fence {
         let learners = cluster.members().filter(|member| member.is_learner);
         let mut rejected = self.rejected.lock();
         rejected.extend(cluster.removed().chain(learners.map(|learner| learner.id)));
-        SideFile::ARCHIVE_REJECTED.write(&self.fs, &self.dir, &*rejected)?;
+        SideFile::OVERRIDE.write(&self.fs, &self.dir, &*rejected)?;
         // This member's bases from before the difference arose have the rejected data too.
         if let Err(error) = varve_archive::note_verdict(&self.fs, &self.dir.member()) {
             tracing::warn!(%error, "failed to record that the archive has outvoted data");
@@ -241,7 +241,7 @@ mod tests {
     fn an_override_that_cannot_be_stored_is_repeated_by_the_next_start() {
         let disk = SimFs::new();
         let fence = fenced(&disk);
-        let obstacle = fence.dir.archive_rejected();
+        let obstacle = fence.dir.override_record();
         durable::create_dir_all(&*disk.shared(), &obstacle, 0o700).unwrap();
         fence.review(&cluster(&[1]));
         assert!(fence.is_set());

@@ -37,11 +37,11 @@ fn only_an_unreadable_finding_blocks_a_start() {
     assert!(fs::read(path("identity")).unwrap().starts_with(b"["));
 
     // Nothing else has this file's contents, so corruption counts too.
-    fs::write(path("archive-rejected"), "{corrupt").unwrap();
+    fs::write(path("override"), "{corrupt").unwrap();
     let output = member.start_refused().output;
-    assert!(output.contains("member/archive-rejected"), "{output}");
+    assert!(output.contains("member/override"), "{output}");
 
-    for name in ["archive-rejected"].into_iter().chain(findings) {
+    for name in ["override"].into_iter().chain(findings) {
         make_unreadable(name);
         let output = member.start_refused().output;
         assert!(
