@@ -21,7 +21,7 @@ use varve_tls::ClientTls;
 
 use super::body::{PeerBody, full};
 use super::config::PeerTimings;
-use super::dial::{Io, dial};
+use super::dial::{Io, connects, dial};
 use super::error::PeerError;
 use super::url::PeerUrl;
 
@@ -114,6 +114,14 @@ impl PeerClient {
             }
         }
         Err(last)
+    }
+
+    /// Whether `url` accepts a connection, as it does even while its process is busy or frozen.
+    pub async fn accepts(&self, url: &str) -> bool {
+        match PeerUrl::parse(url) {
+            Ok(url) => connects(&url, self.local_address, self.timings.dial).await,
+            Err(_) => false,
+        }
     }
 
     /// Sends a request to `url` and returns the response without reading its body, for bodies of any size. The transfer

@@ -42,6 +42,17 @@ pub(crate) async fn dial(
     }
 }
 
+/// Whether a connection attempt succeeds within `timeout`, without a TLS handshake.
+pub(crate) async fn connects(url: &PeerUrl, from: Option<IpAddr>, timeout: Duration) -> bool {
+    let deadline = DialDeadline::after(Some(timeout));
+    if let Some(path) = url.socket() {
+        let stream = deadline.limit("the connection attempt", varve_rpc::connect_unix(&path));
+        stream.await.is_ok()
+    } else {
+        tcp(url, from, deadline).await.is_ok()
+    }
+}
+
 async fn tcp(url: &PeerUrl, from: Option<IpAddr>, deadline: DialDeadline) -> io::Result<TcpStream> {
     let address = url.host_port().ok_or(io::ErrorKind::InvalidInput)?;
     let stream = deadline.connect_tcp(address, from).await?;

@@ -76,6 +76,11 @@ pub(crate) trait PeerTransport: std::fmt::Debug + Send + Sync {
         request: Request<Bytes>,
         timeout: Duration,
     ) -> BoxFuture<'a, Result<Download, TransportError>>;
+
+    /// Whether `url` accepts connections, even if nothing responds on them.
+    fn accepts<'a>(&'a self, _url: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(std::future::ready(false))
+    }
 }
 
 impl PeerTransport for varve_raftnode::transport::PeerClient {
@@ -109,6 +114,10 @@ impl PeerTransport for varve_raftnode::transport::PeerClient {
             });
             Ok((headers, chunks.boxed()))
         })
+    }
+
+    fn accepts<'a>(&'a self, url: &'a str) -> BoxFuture<'a, bool> {
+        Box::pin(self.accepts(url))
     }
 }
 

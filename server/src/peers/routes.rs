@@ -148,6 +148,9 @@ pub(crate) struct Starting {
     /// A hash of its `--initial-cluster-token`, if it has run before.
     pub(crate) token: Option<u64>,
     pub(crate) provenance: Option<Provenance>,
+    /// Whether this start forces a new cluster.
+    #[serde(default)]
+    pub(crate) is_forced: bool,
 }
 
 /// The body of [`SUMMARY`].

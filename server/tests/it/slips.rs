@@ -10,6 +10,7 @@ const ALL: [usize; 3] = [0, 1, 2];
 const ABSTAINS: &str = "does not vote until it has caught up";
 const REFUSAL: &str = "force-new-cluster has been set since an earlier start";
 const HAS_QUORUM: &str = "are running with a quorum";
+const IS_SILENT: &str = "accepts connections but does not respond";
 
 fn group(programs: Vec<Program>) -> Group {
     require_varve();
@@ -268,6 +269,14 @@ fn assert_yields_to_quorum(group: &mut Group) {
     assert!(logged(group, 0, HAS_QUORUM) > before);
 }
 
+fn start_beside_silent_member(group: &mut Group, seat: usize) {
+    let before = logged(group, seat, IS_SILENT);
+    group.start(seat, &ALL[..group.seats.len()], "new");
+    wait_for(IS_SILENT, || {
+        (logged(group, seat, IS_SILENT) > before).then_some(())
+    });
+}
+
 /// The directory has no record of the setting, as after an upgrade.
 fn force_is_refused_beside_a_quorum(peer: &Program) {
     let mut group = group(vec![binary(), peer.clone(), peer.clone()]);
@@ -309,12 +318,14 @@ fn force_is_refused_beside_a_quorum(peer: &Program) {
     group.restart(0);
     assert_eq!(value(&group, 0), "acknowledged");
 
-    // One running member is no quorum, and a frozen one does not block the start.
+    // One running member is no quorum. A frozen one delays the start until it is stopped.
     group.seats[0].stop();
     group.seats[2].signal(Signal::STOP);
     assert!(!preflight(&group).contains(HAS_QUORUM));
     group.seats[0].flags = vec!["--force-new-cluster".into()];
-    group.restart(0);
+    start_beside_silent_member(&mut group, 0);
+    group.seats[2].kill();
+    group.wait_healthy(0);
     assert_eq!(members(&group), 1);
 }
 
@@ -371,7 +382,10 @@ fn a_force_in_shared_settings_does_not_split_the_cluster() {
     group.restart(0);
     group.ctl_at_last(&[0], &["put", "k", "after"]);
 
-    group.start(1, &[0, 1], "new");
+    // To its peers, this looks like a member that takes long to open its database.
+    group.seats[0].signal(Signal::STOP);
+    start_beside_silent_member(&mut group, 1);
+    group.seats[0].signal(Signal::CONT);
     assert!(!group.seats[1].wait_end().success());
     assert_eq!(logged(&group, 1, "has removed this member"), 1);
 }

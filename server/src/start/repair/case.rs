@@ -100,6 +100,7 @@ impl Case {
                 origin: scan.origin(),
                 token,
                 provenance: self.provenance,
+                is_forced: self.flags.force_new_cluster,
             }),
             _ => token.map_or(Early::Unknown, Early::HasRun),
         }

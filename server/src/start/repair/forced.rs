@@ -1,6 +1,10 @@
 //! Keeps a forgotten `--force-new-cluster` from removing members that may have writes that this one lacks.
 //!
-//! A forced start is refused while those members have a [`quorum`], or once one has removed this member. For a start that reaches none of them, the file
+//! A forced start is refused while those members have a [`quorum`], once one has removed this member, or while one is starting.
+//! It waits for a member that accepts connections without responding. Each member listens before it asks, so of two that
+//! are forced together, at least one notices the other.
+//!
+//! For a start that reaches none of them, the file
 //! `member/forced` lists the other members at the first start with the setting, and is durable before that start changes the WAL.
 //! Later starts may remove only those, so one that crashed can be repeated. A refusal empties the list, so it lasts. A start without the setting deletes the file.
 mod quorum;
@@ -25,26 +29,28 @@ use crate::start::advice;
 const REMOVAL_TIME: Duration = Duration::from_secs(1);
 
 impl Repair<'_> {
+    /// Returns the URL of a peer that has to respond or stop before this start may continue.
+    ///
     /// # Errors
     /// This start would remove members that have a quorum, or that have joined since the setting was first used.
     pub(crate) fn check_force(
         &self,
         network: &dyn Network,
         asker: Asker,
-    ) -> Result<(), StartError> {
+    ) -> Result<Option<String>, StartError> {
         self.refuse_repeated_force()?;
         if !self.is_force_checked()? || !self.has_wal()? {
-            return Ok(());
+            return Ok(None);
         }
         let found = self.examine_members()?;
         let (Some(id), Some(cluster_id)) = (found.member_id(), found.cluster_id()) else {
-            return Ok(());
+            return Ok(None);
         };
         let members = found.latest_members();
         let others = members.members().filter(|member| member.id != id);
         let others: Vec<_> = others.map(|member| member.peer_urls.clone()).collect();
         if others.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let peers = others
             .iter()
@@ -73,7 +79,7 @@ impl Repair<'_> {
                 "force-new-cluster is set, but {url} is starting too, and may have the same setting"
             )
         } else {
-            return Ok(());
+            return Ok(responses.silent().cloned());
         };
         // A supervisor retries, and must not succeed as soon as one of those members restarts.
         if asker == Asker::Member {

@@ -121,6 +121,23 @@ impl<'a> HttpNetwork<'a> {
         }
     }
 
+    /// Returns the first response from `urls`. If there is none, it also returns those at which the request timed out.
+    async fn ask_peer<'u>(&self, urls: &'u [String], commit: u64) -> (Response, Vec<&'u str>) {
+        let (mut failure, mut timed_out) = (String::new(), Vec::new());
+        for url in urls {
+            let began = Instant::now();
+            match self.ask_at(url, commit).await {
+                Ok(response) => return (response, Vec::new()),
+                Err(error) => failure = error.to_string(),
+            }
+            // Each layer reports its timeout as another error.
+            if began.elapsed() >= PROBE_TIMEOUT {
+                timed_out.push(url.as_str());
+            }
+        }
+        (Response::Failed(failure), timed_out)
+    }
+
     async fn ask_at(&self, url: &str, commit: u64) -> Result<Response, PeerError> {
         let response = self.client.get(url, "/members", PROBE_TIMEOUT).await?;
         // A new member returns an empty member list until the leader has sent it the membership.
@@ -243,15 +260,23 @@ impl Network for HttpNetwork<'_> {
     }
 
     fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response> {
+        let requests = peers.iter().map(|urls| self.ask_peer(urls, commit));
+        let responses = self.block_on(join_all(requests));
+        responses
+            .into_iter()
+            .map(|(response, _)| response)
+            .collect()
+    }
+
+    fn poll(&self, peers: &[Vec<String>]) -> Vec<Option<Response>> {
         self.block_on(join_all(peers.iter().map(async |urls| {
-            let mut failure = String::new();
-            for url in urls {
-                match self.ask_at(url, commit).await {
-                    Ok(response) => return response,
-                    Err(error) => failure = error.to_string(),
-                }
-            }
-            Response::Failed(failure)
+            let (response, timed_out) = self.ask_peer(urls, 0).await;
+            // A request to a host that is down times out too.
+            let connections = timed_out
+                .iter()
+                .map(|url| self.client.transport().accepts(url));
+            let is_silent = join_all(connections).await.contains(&true);
+            (!is_silent).then_some(response)
         })))
     }
 

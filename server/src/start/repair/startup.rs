@@ -12,6 +12,8 @@ use super::findings::Ended;
 use super::forced::Asker;
 use super::survey::Network;
 
+const LOG_INTERVAL: Duration = Duration::from_secs(30);
+
 #[derive(Debug, Default)]
 pub(crate) struct Startup {
     /// The error of the last attempt to open the files.
@@ -19,6 +21,8 @@ pub(crate) struct Startup {
     failures: u32,
     /// The evidence from the files while the member waits for its peers.
     case: Option<Case>,
+    /// When to log again that a forced start is waiting.
+    next_log: Duration,
 }
 
 impl Startup {
@@ -53,7 +57,11 @@ impl Startup {
                         .map_err(unusable(root))?;
                 }
                 let case = repair.examine(self.cause.take(), self.failures)?;
-                repair.check_force(network, Asker::Member)?;
+                if let Some(url) = repair.check_force(network, Asker::Member)? {
+                    self.cause = case.and_then(|case| case.cause);
+                    self.log_silent_peer(&url, waited);
+                    return Ok(None);
+                }
                 match case {
                     Some(case) => case,
                     None => return Ok(Some(Recovered::default())),
@@ -67,6 +75,17 @@ impl Startup {
             Some(_) => {}
         }
         Ok(recovered)
+    }
+
+    fn log_silent_peer(&mut self, url: &str, waited: Duration) {
+        if waited >= self.next_log {
+            self.next_log = waited + LOG_INTERVAL;
+            tracing::warn!(
+                url,
+                "force-new-cluster is waiting for a member that accepts connections but does not respond, because it may \
+                 be forced too or have a quorum; if it hangs, stop it and any proxy in front of it"
+            );
+        }
     }
 
     /// Takes the error of an attempt to open the files.

@@ -37,6 +37,11 @@ pub(crate) trait Network {
     /// Asks each peer, at the first of its URLs that responds, for its history up to `commit`.
     fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response>;
 
+    /// Like [`ask`](Self::ask), but returns `None` for a peer that accepts connections and has not responded in time.
+    fn poll(&self, peers: &[Vec<String>]) -> Vec<Option<Response>> {
+        self.ask(peers, 0).into_iter().map(Some).collect()
+    }
+
     /// Has the peer compare its database with those of the members other than `id`.
     fn confirm(&self, peer: &Reached, id: u64) -> Result<Standing, String>;
 

@@ -18,7 +18,8 @@ pub(crate) enum Asker {
 /// The responses of a cluster's members, each with the URLs that were asked.
 pub(super) struct Responses {
     cluster_id: u64,
-    all: Vec<(Vec<String>, Response)>,
+    /// `None` for a peer that accepts connections, but has not responded.
+    all: Vec<(Vec<String>, Option<Response>)>,
 }
 
 impl Responses {
@@ -40,7 +41,7 @@ impl Responses {
         let peer = self.running().find(|peer| {
             let own = peer.members.iter().find(|member| member.id == id);
             let own = own.or(peer.listed.as_ref());
-            let at_own_urls = own.and_then(|own| self.of(own));
+            let at_own_urls = own.and_then(|own| self.at(&own.peer_urls));
             let is_served = at_own_urls.is_some_and(|it| self.as_running(it).is_some());
             // The advertised URLs can be out of date, in which case this member has answered its own request.
             let is_addressed =
@@ -64,19 +65,26 @@ impl Responses {
         Some(&self.running().find(has_removed)?.url)
     }
 
-    /// The URL of one of `members` that is at the beginning of its start, and so may be forced too.
+    /// The URL of one of `members` that is starting, and is forced too or cannot tell yet.
     pub(super) fn starting<'a>(
         &self,
         network: &dyn Network,
         members: &'a [Vec<String>],
     ) -> Option<&'a String> {
-        let is_starting = |urls: &&Vec<String>| {
-            let mut all = self.all.iter();
-            all.any(|it| matches!(it, (asked, Response::Early(Early::Unknown)) if asked == *urls))
+        let is_starting = |urls: &&Vec<String>| match self.at(urls) {
+            Some(Response::Early(Early::Unknown)) => true,
+            Some(Response::Early(Early::HasLog(starting))) => starting.is_forced,
+            _ => false,
         };
         // This member may listen at the URL of one that it would remove.
         let mut starting = members.iter().filter(is_starting);
         starting.find(|urls| !network.is_own(urls))?.first()
+    }
+
+    /// The URL of a peer that accepts connections, but has not responded. A member does that while it opens its files.
+    pub(super) fn silent(&self) -> Option<&String> {
+        let (urls, _) = self.all.iter().find(|(_, response)| response.is_none())?;
+        urls.first()
     }
 
     pub(super) fn has_running(&self) -> bool {
@@ -87,14 +95,14 @@ impl Responses {
         let mut asked: BTreeSet<_> = self.all.iter().map(|(urls, _)| urls.clone()).collect();
         peers.retain(|urls| !urls.is_empty() && asked.insert(urls.clone()));
         if !peers.is_empty() {
-            let responses = network.ask(&peers, 0);
+            let responses = network.poll(&peers);
             self.all.extend(peers.into_iter().zip(responses));
         }
     }
 
-    fn of(&self, member: &Member) -> Option<&Response> {
-        let found = self.all.iter().find(|(urls, _)| *urls == member.peer_urls);
-        found.map(|(_, response)| response)
+    fn at(&self, urls: &[String]) -> Option<&Response> {
+        let (_, response) = self.all.iter().find(|(asked, _)| asked == urls)?;
+        response.as_ref()
     }
 
     fn as_running<'a>(&self, response: &'a Response) -> Option<&'a Reached> {
@@ -105,14 +113,17 @@ impl Responses {
     }
 
     fn running(&self) -> impl Iterator<Item = &Reached> {
-        self.all.iter().filter_map(|(_, it)| self.as_running(it))
+        self.all
+            .iter()
+            .filter_map(|(_, it)| self.as_running(it.as_ref()?))
     }
 
     /// Whether the member is running or starting with a log of this cluster.
     fn has_log(&self, member: &Member) -> bool {
-        self.of(member).is_some_and(|response| match response {
-            Response::Early(Early::HasLog(starting)) => starting.cluster_id == self.cluster_id,
-            other => self.as_running(other).is_some(),
-        })
+        self.at(&member.peer_urls)
+            .is_some_and(|response| match response {
+                Response::Early(Early::HasLog(starting)) => starting.cluster_id == self.cluster_id,
+                other => self.as_running(other).is_some(),
+            })
     }
 }
