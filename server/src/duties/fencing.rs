@@ -18,6 +18,8 @@ pub(crate) async fn run(core: Arc<Core>) {
         if is_fenced != std::mem::replace(&mut was_fenced, is_fenced) {
             publish(&core, is_fenced);
         }
+        let overridden = &core.metrics().faults().overridden;
+        overridden.set(core.fence().was_overridden().into());
         if !is_fenced {
             remove_rejected_learners(&core).await;
         }

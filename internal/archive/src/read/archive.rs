@@ -1,4 +1,5 @@
 //! The entry point for listing and restoring.
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +8,7 @@ use super::chain::Chain;
 use super::history::{History, OUTVOTED_SUFFIX, group};
 use super::summary::{HistorySummary, summarize};
 use super::target::{Target, narrow};
-use super::timeline::{Timeline, load_all};
+use super::timeline::{Timeline, load_all, predecessors};
 use crate::error::{ArchiveError, Result};
 use crate::format::manifest::Writer;
 use crate::repository::Repository;
@@ -86,6 +87,11 @@ impl Archive {
         if let Some(name) = timeline {
             histories.retain(|history| history.has(name));
             histories = narrow(&histories, |history| history.name() == name);
+        } else {
+            histories = narrow(&histories, |history| !history.is_overridden());
+        }
+        if let Some(name) = accepted {
+            histories = self.continuing(name, &histories);
         }
         let (mut result, chosen) = match target.select(histories)[..] {
             [] => {
@@ -128,6 +134,24 @@ impl Archive {
             }
         }
         result
+    }
+
+    /// The histories on which the data directory that wrote the timeline `name` continued.
+    ///
+    /// A timeline from before a fork is in both branches, but its outvoted data is only in its own member's.
+    fn continuing<'a>(&self, name: &str, histories: &[&'a History]) -> Vec<&'a History> {
+        let descendants = |history: &History| -> BTreeSet<String> {
+            let names = history.timelines.iter().map(|it| &it.name);
+            let descends =
+                |own: &&String| predecessors(&self.timelines, own).any(|it| it.name == name);
+            names.filter(descends).cloned().collect()
+        };
+        let all: Vec<_> = histories.iter().map(|it| descendants(it)).collect();
+        narrow(histories, |history| {
+            let own = descendants(history);
+            !all.iter()
+                .any(|other| own != *other && own.is_subset(other))
+        })
     }
 
     /// Decides whether this archive may hold the data of `member`. `earlier` is an earlier listing.

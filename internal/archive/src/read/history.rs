@@ -18,8 +18,10 @@ pub(super) const OUTVOTED_SUFFIX: &str = ".outvoted";
 pub(crate) struct History {
     /// Sorted by descending tip. Never empty.
     pub(crate) timelines: Vec<Arc<Timeline>>,
-    /// A timeline of the history that replaced this one, by a restore or a rollback.
+    /// A timeline of the history that replaced this one, by a restore, a rollback or an override.
     pub(crate) superseded_by: Option<String>,
+    /// The [`Self::rejected_members`] of this history, and of those of its cluster that have replaced it.
+    rejected: BTreeSet<u64>,
     /// The timeline whose outvoted data the operator has selected, and its predecessors. Otherwise empty.
     pub(crate) accepted: Vec<String>,
 }
@@ -56,15 +58,25 @@ pub(crate) fn group(repository: &Repository, timelines: &[Arc<Timeline>]) -> Res
             histories.push(History {
                 timelines: vec![Arc::clone(timeline)],
                 superseded_by: None,
+                rejected: BTreeSet::new(),
                 accepted: Vec::new(),
             });
         }
     }
     for at in 0..histories.len() {
-        histories[at].withdraw_rejected();
-        let mut others = histories[..at].iter().chain(&histories[at + 1..]);
-        let successor = others.find(|other| other.supersedes(&histories[at]));
-        histories[at].superseded_by = successor.map(|history| history.name().to_owned());
+        let history = &histories[at];
+        let others = histories[..at].iter().chain(&histories[at + 1..]);
+        let successors: Vec<_> = others.filter(|other| other.supersedes(history)).collect();
+        let superseded_by = successors.first().map(|it| it.name().to_owned());
+        let of_cluster = successors
+            .into_iter()
+            .filter(|it| it.timelines[0].cluster_id() == history.timelines[0].cluster_id());
+        let rejected = of_cluster
+            .chain([history])
+            .flat_map(History::rejected_members)
+            .collect();
+        histories[at].superseded_by = superseded_by;
+        histories[at].withdraw(rejected);
     }
     Ok(histories)
 }
@@ -81,16 +93,20 @@ impl History {
         rejected.copied().collect()
     }
 
-    /// Whether the timeline `name` was written by one of the [`Self::rejected_members`].
+    /// Whether the timeline `name` was written by a member whose data an operator has rejected.
     pub(crate) fn is_rejected(&self, name: &str) -> bool {
         let timeline = self.timelines.iter().find(|it| it.name == name);
         let writer = timeline.and_then(|it| it.member_id());
-        writer.is_some_and(|id| self.rejected_members().contains(&id))
+        writer.is_some_and(|id| self.rejected.contains(&id))
+    }
+
+    /// Whether an override on another branch has replaced this history.
+    pub(super) fn is_overridden(&self) -> bool {
+        self.rejected != self.rejected_members()
     }
 
     /// Treats the rejected members as outvoted, but only in this history: they may continue on another branch.
-    fn withdraw_rejected(&mut self) {
-        let rejected = self.rejected_members();
+    fn withdraw(&mut self, rejected: BTreeSet<u64>) {
         for timeline in &mut self.timelines {
             if timeline
                 .member_id()
@@ -99,6 +115,7 @@ impl History {
                 Arc::make_mut(timeline).outvoted_base = Some(u64::MAX);
             }
         }
+        self.rejected = rejected;
     }
 
     /// This history with the outvoted bases of the timeline `name` and its predecessors, instead of the sound ones.

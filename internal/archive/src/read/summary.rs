@@ -19,7 +19,7 @@ pub struct HistorySummary {
     pub name: String,
     /// The cluster ID in hexadecimal, if recorded.
     pub cluster_id: Option<String>,
-    /// The history that replaced this one after a restore or a rollback.
+    /// The history that replaced this one after a restore, a rollback or an override.
     pub superseded_by: Option<String>,
     /// The point from which this cluster was restored.
     pub restored_from: Option<Parent>,

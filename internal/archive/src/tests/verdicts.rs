@@ -172,3 +172,63 @@ fn a_rejected_learner_does_not_prune_the_kept_members_base() {
     }
     assert_eq!(site.latest(), "Xbcdefghij");
 }
+
+/// Returns member 2, which has the quorum's data and a later entry, and the directory of the outvoted member 1.
+fn left_behind(site: &mut Site, has_archived: bool) -> (Member, DataDir) {
+    let elsewhere = Site::new();
+    let kept = forged(if has_archived { site } else { &elsewhere });
+    outvote(&kept);
+    let dir = DataDir {
+        entries: repaired(&kept).entries,
+        ..DataDir::default()
+    };
+    let own = std::mem::replace(&mut site.writer, Writer::new(1, 2, "b", "token"));
+    let rejected = site.start(dir, "de");
+    site.writer = own;
+    (rejected, kept.copy())
+}
+
+fn start_overridden(site: &Site, dir: DataDir, letters: &str) -> Member {
+    let member = site.start(dir, "");
+    member.toy.rejected.lock().push(2);
+    member.write(letters);
+    member.idle(2);
+    member
+}
+
+#[test]
+fn an_override_replaces_the_history_that_the_kept_member_was_behind() {
+    for has_archived in [false, true] {
+        let mut site = Site::new();
+        let (rejected, dir) = left_behind(&mut site, has_archived);
+        let kept = start_overridden(&site, dir, "y");
+        assert_eq!(site.latest(), "Xbcy");
+        assert_eq!(site.restore(Target::Index(4), None).unwrap(), "Xbcy");
+        let name = rejected.archiver.timeline();
+        assert!(site.restore(Target::Latest, Some(name)).is_err());
+        assert_eq!(accept(&site, &rejected).unwrap(), "abcde");
+        start_overridden(&site, kept.copy(), "z");
+        assert_eq!(site.latest(), "Xbcyz");
+    }
+}
+
+#[test]
+fn outvoted_data_from_before_a_fork_continues_on_its_members_branch() {
+    let mut site = Site::new();
+    let (_rejected, dir) = left_behind(&mut site, true);
+    let timelines = site.archive().histories().remove(0).timelines;
+    let name = timelines.into_iter().find_map(|it| it.outvoted).unwrap();
+    start_overridden(&site, dir, "y");
+    assert_eq!(site.restore(Target::Index(4), Some(&name)).unwrap(), "Xbcy");
+}
+
+#[test]
+fn a_restart_does_not_replace_a_branch_that_has_continued_since_the_override() {
+    let mut site = Site::new();
+    let (rejected, dir) = left_behind(&mut site, true);
+    let kept = start_overridden(&site, dir, "y");
+    rejected.write("f");
+    start_overridden(&site, kept.copy(), "z");
+    let error = site.restore(Target::Latest, None).unwrap_err();
+    assert!(matches!(error, ArchiveError::Ambiguous { .. }), "{error}");
+}

@@ -9,7 +9,7 @@ use varve_wal::outline::Outline;
 use super::context::Context;
 use super::recorder::Confirmed;
 use crate::error::{ArchiveError, Result};
-use crate::format::manifest::{self, Manifest, ORIGIN_FILE, Origin, Parent};
+use crate::format::manifest::{self, Manifest, ORIGIN_FILE, Origin, Parent, Progress};
 use crate::format::name::Kind;
 use crate::read::history::{History, group};
 use crate::read::timeline::{Timeline, load_all, predecessors};
@@ -39,7 +39,8 @@ impl Discovery {
             .lock()
             .check(&context.repository, &context.timeline, &timelines)?;
         context.inherit_verdict()?;
-        let (manifest, archived) = discover(context, started, &timelines)?;
+        let (mut manifest, archived) = discover(context, started, &timelines)?;
+        supersede_rejected(context, &mut manifest, &timelines)?;
         let ahead = timelines.iter().filter(|timeline| {
             timeline.cluster_id() == Some(manifest.writer.cluster_id)
                 && timeline.tip.index > started.position.index
@@ -159,10 +160,7 @@ fn discover(
     {
         // A snapshot does not say which history it is from, so only this cluster's ID connects them.
         let histories = group(&context.repository, timelines)?;
-        let leading = histories.iter().flat_map(History::leading);
-        let replaced =
-            leading.filter(|timeline| timeline.cluster_id() == Some(manifest.writer.cluster_id));
-        manifest.supersedes = replaced.map(observe).collect();
+        manifest.supersedes = leading_of_cluster(&histories, manifest.writer.cluster_id).collect();
     }
     let peers = timelines
         .iter()
@@ -172,6 +170,38 @@ fn discover(
         .filter(|index| (1..=started.position.index).contains(index))
         .max();
     Ok((manifest, archived))
+}
+
+/// Makes the first timeline after an override replace the cluster's histories, which a forced member may be behind.
+///
+/// Later timelines do not repeat that, because a branch that has continued since has writes that no operator has rejected.
+fn supersede_rejected(
+    context: &Context,
+    manifest: &mut Manifest,
+    timelines: &[Arc<Timeline>],
+) -> Result<()> {
+    let parent = manifest.parent.as_ref().filter(|parent| !parent.restored);
+    let parent = parent.and_then(|parent| predecessors(timelines, &parent.timeline).next());
+    let reported = parent.and_then(|parent| parent.manifest.as_ref());
+    let is_reported = |id: &u64| reported.is_some_and(|it| it.rejected.contains(id));
+    if context.source.rejected_members().iter().all(is_reported) {
+        return Ok(());
+    }
+    let histories = group(&context.repository, timelines)?;
+    let replaced = leading_of_cluster(&histories, manifest.writer.cluster_id);
+    manifest.supersedes.extend(replaced);
+    Ok(())
+}
+
+/// The timelines with this cluster ID that reach the tip of a history, and their progress.
+fn leading_of_cluster(
+    histories: &[History],
+    cluster_id: u64,
+) -> impl Iterator<Item = (String, Progress)> {
+    let leading = histories.iter().flat_map(History::leading);
+    leading
+        .filter(move |timeline| timeline.cluster_id() == Some(cluster_id))
+        .map(|timeline| (timeline.name.clone(), timeline.progress()))
 }
 
 /// Makes the new timeline the parent of this directory's next one.

@@ -37,6 +37,7 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
     }
     found.extend(disks(members));
     found.extend(archives(members));
+    found.extend(members.iter().filter_map(unarchived_override));
     found
 }
 
@@ -211,6 +212,19 @@ fn disks(members: &[Examined<'_>]) -> Vec<Finding> {
         )));
     }
     found
+}
+
+/// Only the kept member knows of an override, and it can tell no archive but its own.
+fn unarchived_override(member: &Examined<'_>) -> Option<Finding> {
+    let is_overridden = member.gauge("varve_server_verdict_overridden") > Some(0.0);
+    let has_archive = member.gauge("varve_archive_behind_seconds").is_some();
+    (is_overridden && !has_archive).then(|| {
+        let what = format!("Member {}: earlier backups can have the rejected data", member.name());
+        let why = "Its data was kept against a quorum's. It does not archive, so an archive of the removed members still restores theirs.";
+        Finding::note(what, why).step(
+            "If they had an archive, restart this member with the same --archive settings. Take a new snapshot.",
+        )
+    })
 }
 
 fn paused_archive(member: &Examined<'_>) -> Option<Finding> {

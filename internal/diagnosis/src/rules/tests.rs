@@ -161,7 +161,16 @@ fn each_trouble_is_found() {
         &["Member m1: archive also has another cluster's history"],
     );
     check(
-        |a| scrape(a, "varve_archive_behind_seconds 90"),
+        |a| scrape(a, "varve_server_verdict_overridden 1"),
+        &["Member m1: earlier backups can have the rejected data"],
+    );
+    check(
+        |a| {
+            scrape(
+                a,
+                "varve_archive_behind_seconds 90\nvarve_server_verdict_overridden 1",
+            );
+        },
         &["Member m1: archive is 90 s behind"],
     );
     check(

@@ -205,10 +205,12 @@ fn removing_the_other_voters_withdraws_their_bases() {
 #[test]
 fn forcing_an_outvoted_member_withdraws_the_other_bases() {
     check_override(|group| {
-        // Without a quorum, neither peer can get ahead of the forced member and fork the history.
+        // The others archive a write that the forced member lacks.
+        group.seats[2].stop();
+        group.ctl_at_last(&[0], &["put", "rejected", "x"]);
+        wait_verified(group, 0, 3);
         group.seats[0].kill();
         group.seats[1].kill();
-        group.seats[2].stop();
         group.seats[2].flags.push("--force-new-cluster".to_owned());
         group.restart(2);
         group.seats[2].flags.pop();

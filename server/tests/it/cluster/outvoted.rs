@@ -331,6 +331,8 @@ fn keeping_the_outvoted_data_removes_the_learners() {
     }
     wait_logged(&group, 2, "removed a learner that has the rejected data");
     assert_eq!(group.ctl(&[2], &["member", "list"]).lines().count(), 1);
+    let report = String::from_utf8(group.try_ctl(&[2], &["doctor"]).stdout).unwrap();
+    assert!(report.contains("can have the rejected data"), "{report}");
 }
 
 #[test]
