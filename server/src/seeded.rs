@@ -14,6 +14,8 @@ pub enum RecoveryBug {
     ForceRepeated,
     /// Rule 2: a forgotten `--force-new-cluster` removes the members that have joined since.
     ForceNotRecorded,
+    /// Rule 2: `--force-new-cluster` acts beside a running member that has removed this one.
+    ForceBesideRemover,
     /// Rule 1: a member that started with an empty log votes before it has caught up.
     EmptyMemberVotes,
     /// Rule 2: a restored member starts beside the cluster that it replaces.
@@ -48,6 +50,8 @@ pub enum RecoveryBug {
     OutvotedMemberServes,
     /// A restart forgets that the member was outvoted.
     VerdictForgotten,
+    /// A member whose outvoted data was kept sends new members its log, which produces the rejected data.
+    RejectedLogSent,
     /// Rule 1: a start ignores the database's fingerprint, and accepts a WAL from another history.
     FingerprintIgnored,
     /// `--join` records nothing until the cluster has responded.

@@ -114,7 +114,7 @@ impl Fence {
 
     /// Whether an operator has ever kept this member's data against a verdict.
     pub(crate) fn was_overridden(&self) -> bool {
-        !self.rejected.lock().is_empty()
+        !self.rejected.lock().is_empty() && !RecoveryBug::RejectedLogSent.is_enabled()
     }
 
     /// Records an override. This precedes the end of the verdict, so a crash repeats it.

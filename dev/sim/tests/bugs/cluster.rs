@@ -68,6 +68,7 @@ bugs! {
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
     a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 20, "state machine safety:";
+    a_force_beside_the_member_that_removed_it: ForceBesideRemover, Recovery, 9, "forced beside the member";
     a_wiped_member_that_votes: EmptyMemberVotes, Recovery, 1, "state machine safety:";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";
     a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";
@@ -85,6 +86,7 @@ bugs! {
     a_restart_without_a_donor: RestartWithoutDonor, Recovery, 5, "was outvoted";
     an_outvoted_member_that_serves: OutvotedMemberServes, Recovery, 17, "knows that it is outvoted";
     a_verdict_that_a_restart_forgets: VerdictForgotten, Recovery, 17, "knows that it is outvoted";
+    a_log_that_is_sent_after_an_override: RejectedLogSent, Recovery, 49, "that the operator rejected";
     a_join_that_is_recorded_late: JoinRecordedLate, Recovery, 1, "not healthy";
     a_promotion_of_an_operators_learner: AddedLearnerPromoted, Recovery, 1, "promoted itself";
     a_removed_joiner_that_returns: RemovedJoinerReturns, Recovery, 1, "is back after its removal";

@@ -65,7 +65,8 @@ impl Repair<'_> {
             responses = Responses::collect(network, cluster_id, peers);
         }
         // A member that knows of its removal has left in order, so forcing it is deliberate.
-        let remover = responses.remover_of(id).filter(|_| !members.is_removed(id));
+        let is_exempt = members.is_removed(id) || RecoveryBug::ForceBesideRemover.is_enabled();
+        let remover = responses.remover_of(id).filter(|_| !is_exempt);
         let what = if let Some(url) = responses.quorum_without(id, asker) {
             format!(
                 "force-new-cluster is set, but the members that it would remove are running with a quorum, among them {url}"

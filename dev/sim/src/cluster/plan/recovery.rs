@@ -40,6 +40,10 @@ pub enum Episode {
     WipedVoter,
     /// A forced member restarts with the flag after its cluster has grown.
     ForgottenFlag,
+    /// Two members restart with the flag, one after the other.
+    SharedFlag,
+    /// The operator forces an outvoted member, and adds another.
+    Override,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -71,6 +75,13 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend((seed % 7 == 6).then_some(Episode::Follow));
     episodes.extend((seed % 6 == 1).then_some(Episode::WipedVoter));
     episodes.extend((seed % 12 == 8).then_some(Episode::ForgottenFlag));
+    episodes.extend((seed % 12 == 9).then_some(Episode::SharedFlag));
+    if seed % 50 == 49 {
+        // It needs a quorum without one member, a B+tree to forge, and a log that still has its first entry.
+        (settings.members, settings.lsm) = (3, 0);
+        (settings.numbers.snapshot_count, settings.numbers.log_bytes) = (100, 1 << 20);
+        episodes.insert(0, Episode::Override);
+    }
     let timed = |episode| Timed {
         time: 0,
         action: Action::Recovery {

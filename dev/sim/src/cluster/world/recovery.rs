@@ -3,7 +3,7 @@
 //! Besides the world's checks:
 //! - A start that fails on its files has removed no voter.
 //! - A member with the right data is never outvoted, and a forged value does not outlast its repair.
-//! - An outvoted member serves no read and gives up leadership.
+//! - An outvoted member serves no read and gives up leadership. If the operator keeps its data, new members get that.
 //! - Damage that the guide calls repairable needs no operator. After other damage, the guide's remedies work.
 mod damage;
 mod episodes;
@@ -67,6 +67,8 @@ impl World<'_> {
             Episode::Follow => self.follow_recovered_member(),
             Episode::WipedVoter => self.restart_wiped_voter(),
             Episode::ForgottenFlag => self.restart_forced_member(),
+            Episode::SharedFlag => self.force_two_members(),
+            Episode::Override => self.keep_outvoted_data(),
             Episode::Join => self.grow(),
             Episode::WrongDonor => self.copy_from_wrong_donor(),
         }

@@ -8,7 +8,7 @@ use crate::check::{Checked, Property, Violation};
 use crate::cluster::TICK;
 use crate::cluster::ledger::{has_forgery, is_forged};
 use crate::cluster::slot::Standing;
-use crate::cluster::world::World;
+use crate::cluster::world::{World, failure};
 
 impl World<'_> {
     /// A restart must end in a repair. The world checks that no member with the right data restarts.
@@ -47,6 +47,45 @@ impl World<'_> {
         self.slot_mut(standby).standing = Standing::Gone;
         self.administer(&Request::Remove(standby_id))?;
         self.restore_health(true)
+    }
+
+    /// The operator forces the outvoted member before it is repaired. A member that joins must get the kept data.
+    pub(super) fn keep_outvoted_data(&mut self) -> Checked {
+        let (kept, standby) = (1, self.spare());
+        self.stop_cleanly(kept)?;
+        if !damage::forge(&self.slot(kept).fs, 1) {
+            return Err(failure(kept, "has no value to forge"));
+        }
+        (self.recovery.has_forgery, self.slot_mut(kept).is_touched) = (true, true);
+        self.start(kept)?;
+        self.run_until(200 * TICK, |world| world.slot(kept).serving().map(drop))?;
+        self.scrub(kept)?;
+        self.await_fence(kept, true)?;
+
+        for id in self.founders() {
+            self.stop(id);
+        }
+        self.force_alone(kept)?;
+        self.await_fence(kept, false)?;
+        self.add_standby()?;
+        if self.member(standby).and_then(|it| has_forgery(it.store())) != Some(true) {
+            return Err(failure(standby, "has the data that the operator rejected"));
+        }
+        self.stop(standby);
+        self.slot_mut(standby).standing = Standing::Gone;
+        self.restore_all()?;
+        self.restore_health(false)
+    }
+
+    fn await_fence(&mut self, id: u64, is_fenced: bool) -> Checked {
+        let is_reached =
+            |world: &mut Self| (world.slot(id).serving()?.is_fenced() == is_fenced).then_some(());
+        self.run_until(200 * TICK, is_reached)?.ok_or_else(|| {
+            failure(
+                id,
+                format_args!("does not run with is_fenced = {is_fenced}"),
+            )
+        })
     }
 
     /// A member that knows that it is outvoted serves nothing and does not lead, also after a restart.

@@ -1,7 +1,8 @@
 //! One slip of the operator, under default settings, loses no acknowledged write.
+use super::damage;
 use crate::check::Checked;
 use crate::cluster::slot::initial_cluster;
-use crate::cluster::world::World;
+use crate::cluster::world::{World, failure};
 
 impl World<'_> {
     /// A bare quorum commits writes. One of its members restarts empty, and reaches only the members that lack them.
@@ -64,6 +65,36 @@ impl World<'_> {
         (slot.flags.force_new_cluster, slot.is_touched) = (is_still_set, true);
         self.start(id)?;
         self.serve(30)?;
+        self.restore_health(false)
+    }
+
+    /// A second member starts with the flag beside the forced one that has removed it.
+    pub(super) fn force_two_members(&mut self) -> Checked {
+        if self.size() == 1 || self.has_latent_damage() {
+            return Ok(());
+        }
+        let members = self.pick_members(self.size());
+        let (first, second) = (members[0], members[1]);
+        for &id in &members {
+            self.stop(id);
+        }
+        self.force_alone(first)?;
+        self.require_health(&[first])?;
+        let slot = self.slot_mut(second);
+        (slot.flags.force_new_cluster, slot.is_touched) = (true, true);
+        damage::remove(&slot.fs, "/data/member/forced".as_ref());
+        self.start(second)?;
+        if self.member(second).is_some() {
+            return Err(failure(
+                second,
+                "is forced beside the member that removed it",
+            ));
+        }
+        for &id in &members[1..] {
+            self.stop(id);
+            self.slot_mut(id).history = self.slot(first).history;
+        }
+        self.replace(&[first], &members[1..])?;
         self.restore_health(false)
     }
 }
