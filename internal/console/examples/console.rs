@@ -7,6 +7,7 @@ use hyper_util::rt::TokioIo;
 use tokio::net::{TcpListener, TcpStream};
 use varve_client::{Client, Config};
 use varve_console::{Console, Options, Source, Told, serve};
+use varve_survey::Reply;
 
 /// Metrics of one server.
 struct Metrics(String);
@@ -26,6 +27,10 @@ impl Source for Metrics {
             Ok::<_, Box<dyn std::error::Error + Send + Sync>>(String::from_utf8(body.to_vec())?)
         };
         Box::pin(async { get.await.map_err(|error| error.to_string()) })
+    }
+
+    fn probe<'a>(&'a self, _: &'a str, _: &'a str) -> Told<'a, Option<Reply>> {
+        Box::pin(async { None })
     }
 }
 

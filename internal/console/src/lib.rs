@@ -16,6 +16,7 @@
 //!
 //! use varve_client::{Client, Config};
 //! use varve_console::{Console, Options, Source, Told, serve};
+//! use varve_survey::Reply;
 //!
 //! /// A server that provides only the v3 API.
 //! struct ApiOnly;
@@ -23,6 +24,10 @@
 //! impl Source for ApiOnly {
 //!     fn metrics(&self) -> Told<'_, Result<String, String>> {
 //!         Box::pin(async { Err("metrics are unavailable".to_owned()) })
+//!     }
+//!
+//!     fn probe<'a>(&'a self, _: &'a str, _: &'a str) -> Told<'a, Option<Reply>> {
+//!         Box::pin(async { None })
 //!     }
 //! }
 //!

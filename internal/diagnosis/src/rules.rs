@@ -34,7 +34,7 @@ pub struct Examined<'a> {
     pub member: &'a Member,
     /// Its answer, or why there is none.
     pub status: Result<&'a StatusResponse, &'a Failure>,
-    /// Why its client URL failed, if it was reached at an endpoint instead.
+    /// Why a client URL failed, if the member was reached at another address.
     pub bypassed: Option<&'a Failure>,
     /// What it measures, where somebody has asked.
     pub metrics: Option<&'a Metrics>,

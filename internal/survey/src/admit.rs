@@ -5,8 +5,10 @@ use varve_client::proto::etcdserverpb::{Member, ResponseHeader};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::failure::{Cause, Failure};
 
+use crate::probe;
 use crate::roster::Roster;
 use crate::survey::Survey;
+use crate::transport::Reply;
 use crate::urls::address;
 
 /// Every Varve member rejects this request, and identifies itself in the response.
@@ -14,12 +16,13 @@ const IDENTIFY_PATH: &str = "/varve/watchers?member=0";
 pub(crate) const TIMED_OUT: &str =
     "request timed out; check that the member is running and reachable";
 pub(crate) const ONLY_LOOPBACK: &str = "it advertises only loopback URLs, which may lead to another cluster from here; add it to --endpoints";
-const BESIDE_TWIN: &str = "another member's URL leads to a different cluster with the same IDs, so its URL may too; add it to --endpoints";
+const UNIDENTIFIED: &str = "the server at its client URL does not identify itself; if it is this member, add the URL to --endpoints";
+pub(crate) const BESIDE_TWIN: &str = "another member's URL leads to a different cluster with the same IDs, so its URL may too; add it to --endpoints";
 
 /// The outcome of an anonymous probe of a URL.
 #[derive(Debug)]
 pub struct Admission {
-    /// The IDs of the server there, if it revealed them. etcd's cluster ID is 0.
+    /// The IDs of the server there, if it revealed them. The cluster ID is 0 if they come from etcd's metrics.
     pub sender: Option<ResponseHeader>,
     /// Whether the URL may receive credentials, and its responses may be used.
     pub verdict: Result<(), Failure>,
@@ -28,8 +31,8 @@ pub struct Admission {
 impl Survey<'_> {
     /// Decides whether `url` may receive credentials. Every request with credentials to an advertised URL must follow this.
     ///
-    /// The user's endpoints always may. Another URL may unless its server is not one of the roster's members, it does not
-    /// respond in time, it is a loopback URL of a host that is behind a tunnel, or the cluster has a twin.
+    /// The user's endpoints always may. Another URL may if its server identifies itself as one of the roster's members,
+    /// unless it is a loopback URL of a host that is behind a tunnel, or the cluster has a twin.
     pub async fn admit(&self, url: &str, roster: &Roster) -> Admission {
         if self.is_endpoint(url) {
             return Admission {
@@ -52,22 +55,34 @@ impl Survey<'_> {
 
     /// Compares the IDs of the server at `url` with the roster.
     pub(crate) async fn inspect(&self, url: &str, roster: &Roster) -> Admission {
-        let timeout = self.timeouts.connect;
-        let sender = async {
-            match self.sender(url, timeout).await? {
-                None => self.server_id(url).await,
-                sender => Ok(sender),
+        let sender = Box::pin(self.identify_anonymously(url)).await;
+        Admission {
+            sender: sender.as_ref().ok().copied(),
+            verdict: sender.and_then(|it| check_listed(it, roster)),
+        }
+    }
+
+    /// Varve has its IDs in the headers of a report, etcd has its member ID in the metrics, and some URLs serve only gRPC.
+    async fn identify_anonymously(&self, url: &str) -> Result<ResponseHeader, Failure> {
+        let unidentified = || Failure::new(Cause::OutOfReach, UNIDENTIFIED);
+        let reply = self
+            .probe(url, IDENTIFY_PATH, self.timeouts.connect)
+            .await?;
+        if let Some(reply) = &reply {
+            if let Some(sender) = reply.sender {
+                return Ok(sender);
             }
-        };
-        match sender.await {
-            Ok(sender) => Admission {
-                sender,
-                verdict: sender.map_or(Ok(()), |it| check_listed(it, roster)),
-            },
-            Err(failure) => Admission {
-                sender: None,
-                verdict: Err(failure),
-            },
+            if let Some(member_id) = server_id(&self.public_metrics(url).await?) {
+                return Ok(ResponseHeader {
+                    member_id,
+                    ..ResponseHeader::default()
+                });
+            }
+        }
+        match probe::sender(&self.prober, url, self.timeouts).await {
+            // The dial's error would suggest that nothing is there.
+            Err(_) if reply.is_some() => Err(unidentified()),
+            sender => sender?.ok_or_else(unidentified),
         }
     }
 
@@ -77,36 +92,28 @@ impl Survey<'_> {
         url: &str,
         timeout: Duration,
     ) -> Result<Option<ResponseHeader>, Failure> {
-        let reply = tokio::time::timeout(timeout, self.transport.probe(url, IDENTIFY_PATH)).await;
-        Ok(reply.map_err(|_| timed_out())?.and_then(|it| it.sender))
-    }
-
-    /// Whether any HTTP server responds at `url`.
-    pub(crate) async fn responds(&self, url: &str) -> bool {
-        let reply = self.transport.probe(url, IDENTIFY_PATH);
-        let reply = tokio::time::timeout(self.timeouts.connect, reply).await;
-        reply.is_ok_and(|reply| reply.is_some())
-    }
-
-    /// etcd reveals only its member ID without credentials.
-    async fn server_id(&self, url: &str) -> Result<Option<ResponseHeader>, Failure> {
-        let member_id = server_id(&self.public_metrics(url).await?);
-        Ok(member_id.map(|member_id| ResponseHeader {
-            member_id,
-            ..ResponseHeader::default()
-        }))
+        let reply = self.probe(url, IDENTIFY_PATH, timeout).await?;
+        Ok(reply.and_then(|it| it.sender))
     }
 
     /// The metrics that `url` serves without credentials, which may be none. Fails only after a timeout.
     pub(crate) async fn public_metrics(&self, url: &str) -> Result<Metrics, Failure> {
-        let reply = self.transport.probe(url, "/metrics");
-        let reply = tokio::time::timeout(self.timeouts.connect, reply).await;
-        let reply = reply.map_err(|_| timed_out())?;
+        let reply = self.probe(url, "/metrics", self.timeouts.connect).await?;
         Ok(reply.map_or_default(|it| Metrics::parse(&it.body)))
+    }
+
+    async fn probe(
+        &self,
+        url: &str,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<Option<Reply>, Failure> {
+        let reply = tokio::time::timeout(timeout, self.transport.probe(url, path)).await;
+        reply.map_err(|_| timed_out())
     }
 }
 
-fn timed_out() -> Failure {
+pub(crate) fn timed_out() -> Failure {
     Failure::new(Cause::TimedOut, TIMED_OUT)
 }
 

@@ -8,6 +8,7 @@ use futures_util::stream::FuturesUnordered;
 use serde::de::DeserializeOwned;
 use varve_client::Error;
 use varve_client::proto::etcdserverpb::{Member, MemberListResponse, ResponseHeader};
+use varve_diagnosis::failure::plain;
 use varve_diagnosis::name_of;
 use varve_diagnosis::reports::for_member;
 
@@ -18,8 +19,6 @@ use crate::transport::HttpError;
 use crate::urls::{address, advertises, is_local, usable_urls};
 
 const MISDIRECTED_REQUEST: u16 = 421;
-const NOT_FOUND: u16 = 404;
-const NOT_VARVE: &str = "the server there is not a Varve member";
 /// A random choice among five members misses one this often less than once in a thousand times.
 const MAX_ATTEMPTS: u32 = 32;
 
@@ -238,11 +237,9 @@ impl Survey<'_> {
             return Err((None, TIMED_OUT.to_owned()));
         }
         let admission = Box::pin(self.admit(url, roster)).await;
-        admission.verdict.map_err(|why| (None, why.text))?;
-        // Only Varve has reports, and it always identifies itself, so no other server needs the token.
-        if admission.sender.is_none() && !self.is_endpoint(url) && self.responds(url).await {
-            return Err((Some(NOT_FOUND), NOT_VARVE.to_owned()));
-        }
+        admission
+            .verdict
+            .map_err(|why| (None, plain(&why.text).to_owned()))?;
         verify(roster, self.fetch(url, id, path).await?)
     }
 

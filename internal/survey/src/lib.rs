@@ -6,7 +6,8 @@
 //! Both follow these rules:
 //!
 //! 1. An endpoint that leads to a member, such as a forwarded port, takes precedence over the member's client URLs.
-//! 2. A URL that is not an endpoint receives credentials only after an anonymous probe: see [`Survey::admit`].
+//! 2. A URL that is not an endpoint receives credentials only after its server has identified itself: see
+//!    [`Survey::admit`].
 //! 3. If the user chose TLS, no request goes to a plaintext URL that is not an endpoint.
 //! 4. A response counts only if it comes from the intended member of the intended cluster.
 //! 5. A member that does not respond stays in the result, with the cause.
@@ -31,3 +32,4 @@ pub use members::Seen;
 pub use roster::{Identity, Roster};
 pub use survey::{Preference, Survey};
 pub use transport::{HttpError, Reply, Transport};
+pub use twins::Process;

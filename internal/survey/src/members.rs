@@ -7,13 +7,13 @@ use varve_client::proto::etcdserverpb::{Member, MemberListResponse, StatusRespon
 use varve_diagnosis::failure::{Cause, Failure, plain};
 use varve_diagnosis::{Examined, Metrics, is_quorum_loss_unproven, name_of};
 
-use crate::admit::check_sender;
+use crate::admit::{check_sender, timed_out};
 use crate::clients::Clients;
 use crate::probe::{self, proves_quorum, request_failure};
 use crate::roster::Roster;
 use crate::survey::{Preference, Survey};
 use crate::transport::Reply;
-use crate::twins::{is_same_process, twin};
+use crate::twins::{Process, twin};
 use crate::urls::{address, advertises, is_in_process, is_local, is_shared, own_urls};
 
 /// What one member reports about itself.
@@ -22,7 +22,7 @@ pub struct Seen {
     pub member: Member,
     /// Where to send its requests. Empty if it has no usable URL.
     pub url: String,
-    /// Why its client URL failed, if `url` is one of the endpoints instead.
+    /// Why its client URLs failed, if `url` is an endpoint instead, or that one of them leads to another cluster.
     pub bypassed: Option<Failure>,
     pub status: Result<StatusResponse, Failure>,
     /// The duration of the status request on an open connection, if it succeeded.
@@ -145,11 +145,11 @@ impl Survey<'_> {
                 (owners.count() > 1, !advertises(member, &it.url))
             })
         };
-        let Some(sample) = sample else {
-            return Box::pin(self.at_client_urls(member, roster, samples)).await;
+        let mut seen = match sample {
+            Some(sample) => sample.clone().attribute(member, header.cluster_id),
+            None => Box::pin(self.at_client_urls(member, roster, samples)).await,
         };
-        let mut seen = sample.clone().attribute(member, header.cluster_id);
-        if seen.status.is_err() || advertises(member, &seen.url) || is_in_process(&seen.url) {
+        if seen.status.is_err() {
             return seen;
         }
         match Box::pin(self.check_client_urls(&seen, roster)).await {
@@ -204,21 +204,46 @@ impl Survey<'_> {
         best.unwrap_or_else(|| failed(Failure::new(Cause::Refused, "no client URLs published")))
     }
 
-    /// Finds a client URL that is proven to lead to the server that an endpoint has reached. Sends no credentials.
+    /// Checks the other client URLs of a member that has responded. Sends no credentials.
+    ///
+    /// Fails if any leads to another cluster. If the member was reached through a tunnel or a load balancer, this also
+    /// fails if none works, and returns one that is proven to lead to the same process.
     async fn check_client_urls<'a>(
         &self,
         seen: &'a Seen,
         roster: &Roster,
     ) -> Result<Option<&'a String>, Failure> {
-        let mut failures = Vec::new();
-        for url in self.client_urls(&seen.member, roster)? {
-            match self.check_client_url(url, seen, roster).await {
-                Ok(is_proven) => return Ok(is_proven.then_some(url)),
+        let is_direct = advertises(&seen.member, &seen.url) || is_in_process(&seen.url);
+        let mut urls = match self.client_urls(&seen.member, roster) {
+            Err(_) if is_direct => Vec::new(),
+            urls => urls?,
+        };
+        urls.retain(|url| address(url) != address(&seen.url));
+        let mut checks = Vec::new();
+        for (at, &url) in urls.iter().enumerate() {
+            let check = Box::pin(self.check_client_url(url, seen, roster));
+            checks.push(async move {
+                if at == 0 && !is_direct {
+                    return check.await;
+                }
+                // A spare URL may belong to another network, and must not cost a full timeout.
+                let outcome = tokio::time::timeout(self.timeouts.dial, check).await;
+                outcome.map_err(|_| timed_out())?
+            });
+        }
+        let (mut usable, mut failures) = (None, Vec::new());
+        for (url, outcome) in urls.into_iter().zip(join_all(checks).await) {
+            match outcome {
+                Err(why) if why.cause == Cause::OtherCluster => return Err(why),
                 Err(why) => failures.push(why),
+                Ok(is_proven) => usable = usable.or(Some(is_proven.then_some(url))),
             }
         }
-        let best = failures.into_iter().min_by_key(|it| rank(it.cause));
-        best.map_or(Ok(None), Err)
+        match (usable, failures.into_iter().min_by_key(|it| rank(it.cause))) {
+            _ if is_direct => Ok(None),
+            (None, Some(why)) => Err(why),
+            (usable, _) => Ok(usable.flatten()),
+        }
     }
 
     async fn check_client_url(
@@ -231,7 +256,7 @@ impl Survey<'_> {
         first_failure(dialed, admission.verdict)?;
         check_sender(&seen.member, roster.cluster_id(), admission.sender)?;
         let metrics = self.public_metrics(url).await?;
-        match is_same_process(&metrics, &seen.metrics) {
+        match Process::is_same(Process::of(&metrics), Process::of(&seen.metrics)) {
             Some(false) => Err(twin()),
             proof => Ok(proof.is_some()),
         }

@@ -3,8 +3,11 @@ use std::error::Error as StdError;
 use std::io;
 use std::time::Duration;
 
-use varve_client::proto::etcdserverpb::{StatusRequest, StatusResponse};
-use varve_client::{Client, Code, Error, tls};
+use varve_client::proto::etcdserverpb::watch_request::RequestUnion;
+use varve_client::proto::etcdserverpb::{
+    ResponseHeader, StatusRequest, StatusResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+};
+use varve_client::{Client, Code, Error, Method, tls};
 use varve_diagnosis::failure::{Cause, Failure, Refusal};
 
 #[derive(Clone, Copy, Debug)]
@@ -41,6 +44,38 @@ pub async fn status(client: &Client, timeouts: Timeouts) -> Result<StatusRespons
     let client = client.clone().with_timeout(timeouts.status);
     let response = Box::pin(client.status(StatusRequest {})).await;
     response.map_err(|error| failure(&client, client.unreachable().map_or(error, Error::from)))
+}
+
+/// The IDs that the server at `url` reveals to a client without credentials. Fails if there is no connection.
+pub(crate) async fn sender(
+    anonymous: &Client,
+    url: &str,
+    timeouts: Timeouts,
+) -> Result<Option<ResponseHeader>, Failure> {
+    let client = anonymous.at(url).map_err(|it| request_failure(&it))?;
+    connect(&client, timeouts.connect).await?;
+    match status(&client, timeouts).await {
+        Ok(status) => Ok(status.header),
+        Err(why) if why.cause.is_down() => Err(why),
+        Err(_) => {
+            let header = tokio::time::timeout(timeouts.status, Box::pin(watch_header(&client)));
+            Ok(header.await.ok().flatten())
+        }
+    }
+}
+
+/// With authentication, a status needs a user, but the response that rejects a watch still has a header.
+async fn watch_header(client: &Client) -> Option<ResponseHeader> {
+    let method = Method::once("/etcdserverpb.Watch/Watch");
+    let mut stream = client.exchange::<WatchResponse>(method).await.ok()?;
+    let request = WatchCreateRequest {
+        key: "health".into(),
+        ..WatchCreateRequest::default()
+    };
+    stream.send(&WatchRequest {
+        request_union: Some(RequestUnion::CreateRequest(request)),
+    });
+    stream.next().await.ok()??.header
 }
 
 fn failure(client: &Client, error: Error) -> Failure {

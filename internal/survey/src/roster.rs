@@ -160,16 +160,31 @@ impl Roster {
 impl Survey<'_> {
     /// Accounts for every endpoint: it is in the cluster, in another one, or unidentified.
     pub async fn roster(&self) -> Roster {
-        let lists = join_all(self.endpoints.iter().map(|url| self.identify(url))).await;
         let mut roster = Roster::default();
+        self.add_endpoints(&mut roster).await;
+        Box::pin(self.compare_routes(&mut roster)).await;
+        roster
+    }
+
+    /// The roster of the cluster that has `list`, for a command that uses every client URL, even of a member that an
+    /// endpoint reaches.
+    pub async fn roster_for_all_urls(&self, list: MemberListResponse) -> Roster {
+        let mut roster = Roster::default();
+        roster.list.header = list.header.filter(|it| it.cluster_id != 0);
+        roster.list.members = list.members;
+        self.add_endpoints(&mut roster).await;
+        Box::pin(self.compare_all_routes(&mut roster)).await;
+        roster
+    }
+
+    async fn add_endpoints(&self, roster: &mut Roster) {
+        let lists = join_all(self.endpoints.iter().map(|url| self.identify(url))).await;
         for (url, list) in self.endpoints.iter().zip(lists) {
             if list.as_ref().is_err_and(|it| it.cause == Cause::TimedOut) {
                 roster.timed_out.push(url.clone());
             }
             roster.add_endpoint(url.clone(), list.map_err(|it| it.text));
         }
-        Box::pin(self.compare_routes(&mut roster)).await;
-        roster
     }
 
     /// The member list at `url`, which may be empty, with a header that names the cluster.

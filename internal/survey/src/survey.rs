@@ -1,8 +1,8 @@
 //! The connections and settings of a survey.
 use std::time::Duration;
 
-use varve_client::Error;
 use varve_client::proto::etcdserverpb::{MemberListRequest, MemberListResponse};
+use varve_client::{Client, Error};
 
 use crate::clients::Clients;
 use crate::probe::{Timeouts, connect};
@@ -24,6 +24,8 @@ pub enum Preference {
 /// Finds and queries the members of one cluster.
 pub struct Survey<'a> {
     pub clients: Clients,
+    /// Identifies the servers at advertised URLs, so it must have no user or token.
+    pub prober: Client,
     pub transport: &'a dyn Transport,
     /// The URLs that the user chose.
     pub endpoints: Vec<String>,

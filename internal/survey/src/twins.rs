@@ -6,14 +6,30 @@ use varve_diagnosis::failure::{Cause, Failure};
 use crate::admit::{leads_to, server_id};
 use crate::roster::Roster;
 use crate::survey::Survey;
-use crate::urls::{advertises, is_in_process, is_local, own_urls};
+use crate::urls::{address, advertises, is_in_process, is_local, own_urls};
 
-const PROCESS_START: &str = "process_start_time_seconds";
+/// One run of a member's process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Process {
+    pub member_id: u64,
+    /// The bits of its start time.
+    start: u64,
+}
 
-/// Whether two responses from the same member ID come from one process, or `None` if they do not show that.
-pub(crate) fn is_same_process(a: &Metrics, b: &Metrics) -> Option<bool> {
-    let (first, second) = a.sum(PROCESS_START).zip(b.sum(PROCESS_START))?;
-    (server_id(a)? == server_id(b)?).then(|| first.total_cmp(&second).is_eq())
+impl Process {
+    /// The process that has these metrics, if they show it.
+    pub fn of(metrics: &Metrics) -> Option<Self> {
+        Some(Self {
+            member_id: server_id(metrics)?,
+            start: metrics.sum("process_start_time_seconds")?.to_bits(),
+        })
+    }
+
+    /// Whether two responses come from one process. `None` unless both are known to have the same member ID.
+    pub fn is_same(a: Option<Self>, b: Option<Self>) -> Option<bool> {
+        let (a, b) = a.zip(b)?;
+        (a.member_id == b.member_id).then_some(a.start == b.start)
+    }
 }
 
 pub(crate) fn twin() -> Failure {
@@ -24,32 +40,51 @@ pub(crate) fn twin() -> Failure {
 }
 
 impl Survey<'_> {
-    /// Learns what the advertised URLs mean from here, by comparing each endpoint with the URL of its member.
+    /// Learns what the advertised URLs mean from here, by comparing each endpoint with the URLs of its member.
     ///
     /// That only matters if some member has no endpoint. It sends no credentials.
     pub async fn compare_routes(&self, roster: &mut Roster) {
         let members = &roster.list.members;
-        if members.iter().all(|it| roster.has_endpoint_of(it.id)) {
-            return;
-        }
-        let routes = members.iter().filter_map(|member| {
-            let endpoint = *roster.endpoints_of(member).first()?;
-            let urls = own_urls(member, members, self.transport.requires_tls()).ok()?;
-            let is_indirect = !advertises(member, endpoint) && !is_in_process(endpoint);
-            is_indirect.then_some((endpoint, *urls.first()?))
-        });
-        let comparisons: Vec<_> = routes
-            .map(|(endpoint, url)| self.compare(endpoint, url))
-            .collect();
-        for (is_same, is_local) in join_all(comparisons).await.into_iter().flatten() {
-            roster.has_twin |= !is_same;
-            roster.reaches_loopback |= is_same && is_local;
+        if !members.iter().all(|it| roster.has_endpoint_of(it.id)) {
+            self.compare_all_routes(roster).await;
         }
     }
 
-    /// Whether both lead to one process, and whether `url` is a loopback URL.
-    async fn compare(&self, endpoint: &str, url: &str) -> Option<(bool, bool)> {
+    pub(crate) async fn compare_all_routes(&self, roster: &mut Roster) {
+        let (members, mut comparisons) = (&roster.list.members, Vec::new());
+        for member in members {
+            let endpoints = roster.endpoints_of(member);
+            let Some(&endpoint) = endpoints.first().filter(|it| !is_in_process(it)) else {
+                continue;
+            };
+            let urls = own_urls(member, members, self.transport.requires_tls());
+            for (at, url) in urls.unwrap_or_default().into_iter().enumerate() {
+                let is_replaced = at == 0 && !advertises(member, endpoint);
+                // A twin at another loopback URL says nothing about the members' other URLs.
+                if is_replaced || is_local(url) && address(url) != address(endpoint) {
+                    comparisons.push(async move {
+                        Some((
+                            self.compare(endpoint, url).await?,
+                            is_replaced,
+                            is_local(url),
+                        ))
+                    });
+                }
+            }
+        }
+        let outcomes = join_all(comparisons).await;
+        for (is_same, is_replaced, is_loopback) in outcomes.into_iter().flatten() {
+            roster.has_twin |= !is_same && is_replaced;
+            roster.reaches_loopback |= is_same && is_loopback;
+        }
+    }
+
+    /// Whether both lead to one process.
+    async fn compare(&self, endpoint: &str, url: &str) -> Option<bool> {
         let (ours, theirs) = join(self.public_metrics(endpoint), self.public_metrics(url)).await;
-        Some((is_same_process(&ours.ok()?, &theirs.ok()?)?, is_local(url)))
+        Process::is_same(Process::of(&ours.ok()?), Process::of(&theirs.ok()?))
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -64,9 +64,11 @@ impl Context {
         client: &Client,
         transport: &'a dyn Transport,
     ) -> Result<Survey<'a>, Failure> {
+        let anonymous = self.anonymous_client()?;
         Ok(Survey {
+            prober: anonymous.clone(),
             clients: Clients {
-                anonymous: self.anonymous_client()?,
+                anonymous,
                 user: client.clone(),
             },
             transport,

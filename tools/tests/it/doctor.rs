@@ -12,6 +12,7 @@ use varve_testkit::{
 use crate::diagnosis::{Ctl, builder, endpoint, start};
 
 mod agreement;
+mod discovery;
 mod login;
 mod routes;
 mod tls;
@@ -524,6 +525,8 @@ fn a_stale_member_list_hides_no_member_from_the_reports() {
         let list = ctl.run(&["member", "list"]).out;
         list.contains(&endpoint(&b)).then_some(())
     });
+
+    discovery::check_second_round(&stale, &a, &b);
 
     let (stale, b) = (endpoint(&stale), endpoint(&b));
     // The clone's client URL leads to another server with its IDs, whose members are not the clone's.

@@ -38,11 +38,8 @@ pub trait Source: Send + Sync + 'static {
     }
 
     /// Gets `path` from `url` without a token, to identify the server before it is sent one. Returns the response whatever
-    /// its status, or `None` if there is none, as the default does. The console never shows its body.
-    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> Told<'a, Option<Reply>> {
-        let _ = (url, path);
-        Box::pin(std::future::ready(None))
-    }
+    /// its status, or `None` if there is none. The console never shows its body.
+    fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> Told<'a, Option<Reply>>;
 
     /// Endpoints that may lead to other members, such as forwarded ports.
     fn endpoints(&self) -> Vec<String> {

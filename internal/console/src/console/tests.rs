@@ -1,6 +1,7 @@
 use http::header::{CONTENT_SECURITY_POLICY, LOCATION, ORIGIN};
 use http_body_util::Full;
 use varve_client::Config;
+use varve_survey::Reply;
 
 use super::*;
 use crate::cluster::source::Told;
@@ -10,6 +11,10 @@ struct Silent;
 impl Source for Silent {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async { Err("no metrics".to_owned()) })
+    }
+
+    fn probe<'a>(&'a self, _: &'a str, _: &'a str) -> Told<'a, Option<Reply>> {
+        Box::pin(async { None })
     }
 }
 

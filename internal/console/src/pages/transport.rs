@@ -51,6 +51,7 @@ impl<'a> VisitTransport<'a> {
                 anonymous: self.visit.client.clone(),
                 user: self.visit.client.clone(),
             },
+            prober: self.site.client.clone(),
             transport: self,
             endpoints,
             preference: Preference::Connection,

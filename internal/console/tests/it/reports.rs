@@ -6,6 +6,7 @@ use tokio::sync::watch;
 use varve_client::delete;
 use varve_client::proto::etcdserverpb::CompactionRequest;
 use varve_console::{Console, Options, Source, Told, serve};
+use varve_survey::Reply;
 
 use crate::data::{INCIDENT_VIEWS, ask_for_users, stage_incident};
 use crate::server::Server;
@@ -147,6 +148,10 @@ impl Source for Basic {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async { Ok("etcd_debugging_mvcc_keys_total 7\n".to_owned()) })
     }
+
+    fn probe<'a>(&'a self, _: &'a str, _: &'a str) -> Told<'a, Option<Reply>> {
+        Box::pin(async { None })
+    }
 }
 
 /// A source that gives the same response for every report.
@@ -155,6 +160,10 @@ struct Fixed(Result<String, (u16, String)>);
 impl Source for Fixed {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async { Ok(String::new()) })
+    }
+
+    fn probe<'a>(&'a self, _: &'a str, _: &'a str) -> Told<'a, Option<Reply>> {
+        Box::pin(async { None })
     }
 
     fn report<'a>(

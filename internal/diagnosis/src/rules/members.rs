@@ -87,7 +87,7 @@ pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Findi
     found
 }
 
-/// The finding for a member that an endpoint has reached, but whose client URL leads to another cluster.
+/// The finding for a member that has responded, but has a client URL that leads to another cluster.
 fn misdirected(member: &Examined<'_>) -> Option<Finding> {
     let why = member
         .bypassed
@@ -97,7 +97,7 @@ fn misdirected(member: &Examined<'_>) -> Option<Finding> {
             "The client URL of member {} leads to another cluster",
             member.name()
         ),
-        format!("The member was checked at an endpoint instead, because {why}."),
+        format!("The member was checked at another address, because {why}."),
     );
     Some(finding.step(OTHER_CLUSTER_STEP))
 }

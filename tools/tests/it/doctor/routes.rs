@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use varve_server::Server;
-use varve_testkit::{PEER_PORT, TIMEOUT, loopback_address};
+use varve_testkit::{CLIENT_PORT, HttpRequest, PEER_PORT, TIMEOUT, loopback_address, wait_for};
 
 use super::agreement::Console;
 use super::{TOP, at, relay};
@@ -18,10 +18,26 @@ struct Recording(Arc<Mutex<Vec<u8>>>);
 impl Recording {
     /// Forwards the connections to `target`, or leaves them without a response.
     fn start(listener: TcpListener, target: Option<SocketAddr>) -> Self {
+        Self::start_filtered(listener, target, |_| true)
+    }
+
+    /// Closes HTTP/1 connections, like etcd's gRPC port with `--listen-client-http-urls`.
+    fn start_for_grpc(listener: TcpListener, target: &Server) -> Self {
+        Self::start_filtered(listener, target.client_addr(), |stream| {
+            let mut first = [0];
+            stream.peek(&mut first).is_ok() && first != *b"G"
+        })
+    }
+
+    fn start_filtered(
+        listener: TcpListener,
+        target: Option<SocketAddr>,
+        is_accepted: fn(&TcpStream) -> bool,
+    ) -> Self {
         let recording = Self::default();
         let shared = recording.clone();
         std::thread::spawn(move || {
-            for near in listener.incoming().flatten() {
+            for near in listener.incoming().flatten().filter(is_accepted) {
                 let far = target.and_then(|it| TcpStream::connect(it).ok());
                 if let Some(far) = &far {
                     let (mut from, mut to) = (far.try_clone().unwrap(), near.try_clone().unwrap());
@@ -210,4 +226,54 @@ fn a_server_that_does_not_identify_itself_gets_no_token() {
         .user("root")
         .run(&["watchers", "--cluster"]);
     assert!(recording.has("/varve/watchers") && !recording.has("authorization"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_url_that_serves_only_grpc_is_identified_before_the_login() {
+    let ((own, own_url), (foreign, foreign_url)) = (listen(), listen());
+    let other = start(builder());
+    let foreign = Recording::start_for_grpc(foreign, &other);
+    let servers = cluster_where_b_advertises(&format!("{foreign_url},{own_url}"));
+    Recording::start_for_grpc(own, &servers[1]);
+    Ctl::at(&endpoint(&other)).enable_auth("app");
+    at(&servers[..1]).enable_auth("app");
+    let top = at(&servers[..1])
+        .user("root")
+        .json(&[TOP[0], TOP[1], "--dial-timeout=5s"]);
+    let b = top["members"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["member"] == "b");
+    let b = b.unwrap();
+    assert!(b["lag_entries"].is_number(), "{top}");
+    assert!(
+        b["error"].to_string().contains("a different cluster"),
+        "{top}"
+    );
+    assert!(!foreign.has("secret") && !foreign.has("token"));
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn every_tool_reports_a_second_url_that_leads_to_another_cluster() {
+    let other = start(builder());
+    let own = format!("http://{}:{CLIENT_PORT}", loopback_address());
+    let urls = format!("{own},{}", other.client_url());
+    let member = builder().name("a").flag("listen-client-urls", own);
+    let server = start(member.flag("advertise-client-urls", urls));
+    let (ctl, dir) = (Ctl::at(&endpoint(&server)), tempfile::tempdir().unwrap());
+    let finding = "The client URL of member a leads to another cluster";
+    // The console's timeouts are fixed.
+    wait_for("the verdict of the built-in console", || {
+        let page = HttpRequest::get("/console/").send(server.client_addr().unwrap());
+        page.unwrap().text().contains(finding).then_some(())
+    });
+    let console = Console::start(&ctl, &dir.path().join("console"));
+    console.wait_for_page("", |html| html.contains(finding));
+    for args in [&["doctor"][..], &TOP] {
+        let run = ctl.run(&[args, &["--dial-timeout=5s"]].concat());
+        assert!(run.out.contains("leads to a different cluster"), "{run:?}");
+    }
 }

@@ -12,7 +12,7 @@ use varve_diagnosis::failure::{Cause, Failure as Failed};
 use varve_diagnosis::{Finding, Metrics, name_of};
 use varve_survey::probe::{self, proves_quorum};
 use varve_survey::urls::{address, own_urls};
-use varve_survey::{Admission, Clients, Roster, Seen, Survey, Transport as _, server_id};
+use varve_survey::{Admission, Clients, Process, Roster, Seen, Survey, Transport as _, server_id};
 
 use crate::ctl::context::Context;
 use crate::ctl::failure::Failure;
@@ -30,7 +30,7 @@ struct Identity {
     term: u64,
     /// From its own entry in its own member list.
     client_urls: Option<Vec<String>>,
-    process_start: Option<String>,
+    process: Option<Process>,
     /// Whether only the IDs and the process's start are known, because the server was sent no credentials.
     is_partial: bool,
 }
@@ -42,13 +42,11 @@ impl Identity {
 
     /// Whether one process cannot report both at the same time.
     fn is_other_process(&self, other: &Self) -> bool {
-        fn differ<T: PartialEq>(a: Option<&T>, b: Option<&T>) -> bool {
-            a.zip(b).is_some_and(|(a, b)| a != b)
-        }
+        let urls = self.client_urls.as_ref().zip(other.client_urls.as_ref());
         self.has_other_leader(other)
             || !self.is_partial && !other.is_partial && self.term != other.term
-            || differ(self.client_urls.as_ref(), other.client_urls.as_ref())
-            || differ(self.process_start.as_ref(), other.process_start.as_ref())
+            || urls.is_some_and(|(ours, theirs)| ours != theirs)
+            || Process::is_same(self.process, other.process) == Some(false)
     }
 }
 
@@ -407,16 +405,14 @@ impl<'a> Server<'a> {
         let metrics = metrics.unwrap_or_default();
         let (scraped_id, is_given) = (server_id(&metrics), self.advertised_in.is_none());
         let base = |header: ResponseHeader| {
-            let process_start = metrics
-                .sum("process_start_time_seconds")
-                .filter(|_| scraped_id == Some(header.member_id));
+            let process = Process::of(&metrics).filter(|it| it.member_id == header.member_id);
             View {
                 url: self.url.clone(),
                 is_given,
                 identity: Identity {
                     cluster_id: header.cluster_id,
                     member_id: header.member_id,
-                    process_start: process_start.map(|seconds| seconds.to_string()),
+                    process,
                     is_partial: true,
                     ..Identity::default()
                 },

@@ -1,11 +1,16 @@
 use super::*;
 
+fn process(start: u32) -> Option<Process> {
+    let text = format!("etcd_server_id{{server_id=\"1\"}} 1\nprocess_start_time_seconds {start}\n");
+    Process::of(&Metrics::parse(&text))
+}
+
 fn view(member_id: u64, leader: u64) -> View {
     View {
         identity: Identity {
             member_id,
             leader,
-            process_start: Some("1".to_owned()),
+            process: process(1),
             ..Identity::default()
         },
         later_revision: Some(5),
@@ -28,7 +33,7 @@ fn elections_restarts_and_aliases_are_not_a_second_cluster() {
     check(view(2, 2), |it| it.later_revision = None, None);
 
     check(view(1, 1), |_| {}, None);
-    check(view(1, 1), |it| it.identity.process_start = None, None);
+    check(view(1, 1), |it| it.identity.process = None, None);
     check(view(1, 1), |it| it.revision = 5, None);
     check(
         view(1, 1),
@@ -36,7 +41,7 @@ fn elections_restarts_and_aliases_are_not_a_second_cluster() {
         Some(Conflict::DuplicateMember),
     );
     let mut restarted = view(1, 1);
-    restarted.identity.process_start = Some("2".to_owned());
+    restarted.identity.process = process(2);
     check(restarted.clone(), |_| {}, Some(Conflict::DuplicateMember));
     check(restarted, |it| it.later_revision = None, None);
 }
@@ -47,7 +52,7 @@ fn a_server_that_was_sent_no_credentials_is_compared_by_its_process() {
     (full.identity.term, full.revision) = (2, 5);
     (partial.identity.is_partial, partial.later_revision) = (true, Some(0));
     assert_eq!(Conflict::proven(&full, &partial), None);
-    partial.identity.process_start = Some("2".to_owned());
+    partial.identity.process = process(2);
     assert_eq!(
         Conflict::proven(&full, &partial),
         Some(Conflict::DuplicateMember)
