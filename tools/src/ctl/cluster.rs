@@ -10,3 +10,4 @@ pub(crate) mod move_leader;
 mod offline;
 mod reclaim;
 pub(crate) mod snapshot;
+mod targets;

@@ -1,17 +1,15 @@
 //! What every command gets: the global flags, the form of its output, and clients.
 use std::time::Duration;
 
-use futures_util::future::join_all;
-use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Error, Status};
 use varve_survey::probe::Timeouts;
 use varve_survey::{Clients, Preference, Survey, Transport};
 
-use super::failure::{Exit, Failure, TIMEOUT_HINT, words};
+use super::failure::{Exit, Failure, TIMEOUT_HINT};
 use super::line::global::{Global, connect};
 use super::output::{Answer, Form, tell};
 
-const NO_ENDPOINT: &str = "failed to connect to any endpoint";
+pub(crate) const NO_ENDPOINT: &str = "failed to connect to any endpoint";
 /// The pause between two attempts to connect.
 const CONNECT_PAUSE: Duration = Duration::from_millis(100);
 /// The interval between the checks that a server is still reachable during a request without a timeout.
@@ -195,65 +193,6 @@ impl Context {
         show: impl FnOnce(T) -> Answer,
     ) -> Result<(), Failure> {
         self.print(&show(checked(client, answer)?))
-    }
-
-    /// The endpoints of the flags, or with `from_cluster` those of all members, without the plaintext URLs that
-    /// [`Client::at`] rejects. A member that has no others keeps them, so that the command fails for it.
-    pub(crate) async fn endpoints(&self, from_cluster: bool) -> Result<Vec<String>, Failure> {
-        if !from_cluster {
-            return Ok(self.global.endpoints.clone());
-        }
-        let client = self.client()?;
-        let request = MemberListRequest { linearizable: true };
-        let members = client.member_list(request).await;
-        report_unreachable(&client)?;
-        let members = members.map_err(|error| {
-            let text = "failed to fetch endpoints from etcd cluster member list";
-            Failure::of_request(&error, format!("{text}: {}", words(&error)))
-        })?;
-        let usable = |mut urls: Vec<String>| {
-            let is_usable = |url: &String| client.at(url).is_ok();
-            if urls.iter().any(is_usable) {
-                urls.retain(is_usable);
-            }
-            urls
-        };
-        let members = members.members.into_iter();
-        Ok(members
-            .flat_map(|member| usable(member.client_urls))
-            .collect())
-    }
-
-    /// Asks each of the endpoints alone, all at once. Tells which ones could not be reached, and why.
-    pub(crate) async fn each<T>(
-        &self,
-        endpoints: Vec<String>,
-        ask: impl AsyncFn(Client) -> Result<T, Error>,
-    ) -> Result<Vec<(String, Result<T, Error>)>, Failure> {
-        let client = self.client()?;
-        let ask = &ask;
-        let asked = endpoints.into_iter().map(|endpoint| {
-            let client = client.at(&endpoint);
-            async move {
-                let (answer, reason) = match client {
-                    Ok(client) => (ask(client.clone()).await, client.unreachable()),
-                    Err(error) => (Err(error), None),
-                };
-                (endpoint, answer, reason)
-            }
-        });
-        let mut answers = Vec::new();
-        for (endpoint, answer, reason) in join_all(asked).await {
-            if let Some(reason) = reason {
-                tell(format_args!("failed to connect to {endpoint}: {reason}"))?;
-            } else if !self.global.user.is_empty()
-                && answer.as_ref().err().and_then(Error::code) == Some(Code::DeadlineExceeded)
-            {
-                tell(format_args!("no response from {endpoint}: {TIMEOUT_HINT}"))?;
-            }
-            answers.push((endpoint, answer));
-        }
-        Ok(answers)
     }
 }
 

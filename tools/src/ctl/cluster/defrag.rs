@@ -3,12 +3,13 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use clap::Args;
-use varve_client::Client;
 use varve_client::proto::etcdserverpb::DefragmentRequest;
+use varve_client::{Client, Error};
 use varve_syntax::format_duration;
 
 use super::offline::Offline;
-use crate::ctl::context::{Context, report_unreachable};
+use super::targets::Targets;
+use crate::ctl::context::{Context, NO_ENDPOINT};
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::line::global::Release;
 use crate::ctl::output::{say, tell};
@@ -32,34 +33,27 @@ impl Defrag {
         if let Some(data_dir) = self.data_dir {
             return self.offline.run(context, Command::Defrag { data_dir });
         }
-        let client = context.client()?;
         let mut failed = false;
-        for endpoint in context.endpoints(self.cluster).await? {
+        let targets = Targets::new(context, self.cluster).await?;
+        let defragment = async |member: Client| member.defragment(DefragmentRequest {}).await;
+        let defragment = async |member: Client| context.scan(&member, defragment).await;
+        for endpoint in &targets.urls {
             let started = Instant::now();
-            let member = match client.at(&endpoint) {
-                Ok(member) => member,
-                Err(error) if self.cluster => {
-                    failed = true;
-                    tell(format_args!(
-                        "Failed to defragment etcd member[{endpoint}] ({error})"
-                    ))?;
-                    continue;
-                }
-                Err(error) => return Err(error.into()),
-            };
-            let defragment = async |member: Client| member.defragment(DefragmentRequest {}).await;
-            let answer = context.scan(&member, defragment).await;
+            let outcome = targets.ask(endpoint, &defragment).await?;
             let took = match context.form.release {
                 Release::V35 => String::new(),
                 Release::V36 => format!(". took {}", format_duration(started.elapsed())),
             };
-            match answer {
+            match outcome.response {
                 Ok(_) => say(format_args!(
                     "Finished defragmenting etcd member[{endpoint}]{took}"
                 ))?,
+                Err(error @ Error::Endpoint { .. }) if !self.cluster => return Err(error.into()),
                 Err(error) => {
                     failed = true;
-                    report_unreachable(&member)?;
+                    if let Some(reason) = outcome.unreachable {
+                        tell(format_args!("{NO_ENDPOINT}: {reason}"))?;
+                    }
                     let (what, why) = ("Failed to defragment etcd member", words(&error));
                     let dot = if took.is_empty() { "" } else { "." };
                     tell(format_args!("{what}[{endpoint}]{took}{dot} ({why})"))?;

@@ -9,6 +9,7 @@ use varve_client::proto::etcdserverpb::{
 use varve_client::{Client, Code, Error};
 use varve_syntax::format_duration;
 
+use super::targets::Targets;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure, words};
 use crate::ctl::output::{Answer, Health, tell};
@@ -40,12 +41,12 @@ enum Command {
 
 impl Endpoint {
     pub(crate) async fn run(self, context: &Context) -> Result<(), Failure> {
-        let endpoints = context.endpoints(self.cluster).await?;
+        let targets = Targets::new(context, self.cluster).await?;
         match self.command {
-            Command::Health => health(context, endpoints).await,
+            Command::Health => health(context, &targets).await,
             Command::Status => {
                 let ask = async |client: Client| client.status(StatusRequest {}).await;
-                let answers = context.each(endpoints, ask).await?;
+                let answers = targets.ask_all(ask).await?;
                 let (answers, failed) = told(answers, "status")?;
                 context.print(&Answer::Status(answers))?;
                 failed.map_or(Ok(()), |_| Err(Failure::told(1)))
@@ -54,7 +55,7 @@ impl Endpoint {
                 let request = HashKvRequest { revision: rev };
                 let hash = async |client: Client| client.hash_kv(request).await;
                 let ask = async |client: Client| context.scan(&client, hash).await;
-                let answers = context.each(endpoints, ask).await?;
+                let answers = targets.ask_all(ask).await?;
                 let (answers, failed) = told(answers, "hash")?;
                 context.print(&Answer::HashKv(answers))?;
                 failed.map_or(Ok(()), |error| Err(error.into()))
@@ -83,7 +84,7 @@ fn told<T>(answers: Vec<(String, Result<T, Error>)>, what: &str) -> Result<Told<
     Ok((good, last))
 }
 
-async fn health(context: &Context, endpoints: Vec<String>) -> Result<(), Failure> {
+async fn health(context: &Context, targets: &Targets<'_>) -> Result<(), Failure> {
     let ask = async |client: Client| {
         let started = Instant::now();
         let read = client.get("health").await;
@@ -95,9 +96,11 @@ async fn health(context: &Context, endpoints: Vec<String>) -> Result<(), Failure
         };
         Ok((took, error))
     };
-    let answers = context.each(endpoints, ask).await?;
+    let started = Instant::now();
+    let answers = targets.ask_all(ask).await?;
+    let waited = format_duration(started.elapsed());
     let answers = answers.into_iter().map(|(endpoint, answer)| {
-        let (took, error) = answer.unwrap_or_else(|error| (String::new(), words(&error)));
+        let (took, error) = answer.unwrap_or_else(|error| (waited.clone(), words(&error)));
         Health {
             endpoint,
             is_healthy: error.is_empty(),

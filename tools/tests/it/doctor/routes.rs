@@ -102,6 +102,20 @@ fn credentials_are_not_sent_to_another_cluster() {
             assert!(run.out.contains("leads to a different cluster"), "{run:?}");
         }
     }
+    for command in [
+        "endpoint health",
+        "endpoint status",
+        "endpoint hashkv",
+        "defrag",
+    ] {
+        let args: Vec<_> = command.split(' ').chain(["--cluster"]).collect();
+        let run = at(&servers[..1]).user("root").run(&args);
+        let output = format!("{}{}", run.out, run.err);
+        assert!(
+            run.code == Some(1) && output.contains("leads to a different cluster"),
+            "{run:?}"
+        );
+    }
     assert!(!recording.has("secret") && !recording.has("authorization"));
 }
 
@@ -205,6 +219,8 @@ fn a_forwarder_on_the_members_host_is_no_tunnel() {
     let (listener, url) = listen();
     Recording::start(listener, servers[0].client_addr());
     Ctl::at(&url).good(&["load", "--cluster"]);
+    let status = Ctl::at(&url).good(&["endpoint", "status", "--cluster"]);
+    assert_eq!(status.lines().count(), 2, "{status}");
 }
 
 #[test]

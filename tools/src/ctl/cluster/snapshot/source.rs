@@ -2,6 +2,7 @@
 use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest, AlarmType, StatusRequest};
 use varve_client::{Client, Code, Error};
 
+use crate::ctl::cluster::targets::Targets;
 use crate::ctl::context::Context;
 use crate::ctl::failure::{Exit, Failure, words};
 use crate::ctl::output::tell;
@@ -14,9 +15,9 @@ struct Candidate {
 
 /// Returns the first endpoint of a voting member that is up to date and not known to be corrupt. Prints why others are not.
 pub(super) async fn choose(context: &Context) -> Result<String, Failure> {
-    let endpoints = context.global.endpoints.clone();
+    let targets = Targets::new(context, false).await?;
     let (mut first, mut chosen): (Option<(String, u64)>, _) = (None, None);
-    for (endpoint, candidate) in context.each(endpoints, examine).await? {
+    for (endpoint, candidate) in targets.ask_all(examine).await? {
         if let Ok(Candidate { cluster_id, .. }) = candidate {
             let (other, other_id) = first.get_or_insert_with(|| (endpoint.clone(), cluster_id));
             if *other_id != cluster_id {
