@@ -24,14 +24,23 @@ pub(crate) fn find(engine: &dyn Engine) -> varve_backend::Result<Option<PathBuf>
         }
     }
     match paths.first() {
-        Some(path) if names.has_unknown_name()? && !belongs_to_server(engine, path)? => {
-            Err(varve_backend::Error::invalid(format!(
-                "{} has other hard links, and its checksums and newest commits may be beside one of them; open that name, \
-                 or copy the file to go without them",
-                path.display()
-            )))
-        }
+        Some(path) if may_be_elsewhere(engine)? => Err(varve_backend::Error::invalid(format!(
+            "{} has other hard links, and its checksums and newest commits may be beside one of them; open that name, \
+             or copy the file to go without them",
+            path.display()
+        ))),
         _ => Ok(None),
+    }
+}
+
+/// Whether a `Db` may have written the file through another hard link.
+pub(crate) fn may_be_elsewhere(engine: &dyn Engine) -> varve_backend::Result<bool> {
+    let Some(names) = engine.file_names() else {
+        return Ok(false);
+    };
+    match names.paths().first() {
+        Some(path) => Ok(names.has_unknown_name()? && !belongs_to_server(engine, path)?),
+        None => Ok(false),
     }
 }
 

@@ -1,12 +1,13 @@
 //! The methods of `Db` that concern its files: verification, backups and disk space.
 
-use varve_backend::{Erasure, ScrubPosition};
+use varve_backend::{Engine, Erasure, ScrubPosition};
 
 use super::handle::Db;
 use super::shared::Shared;
 use crate::checkpoint::erase::erase_index;
 use crate::error::{Error, Result};
 use crate::hash::hash_snapshot;
+use crate::leftover_log;
 
 /// Closing waits for one step of a verification at most.
 const SCRUB_BYTES: u64 = 4 << 20;
@@ -26,6 +27,18 @@ impl Db {
     #[cfg(any(feature = "btree", feature = "lsm"))]
     pub fn beside_sidecars(file: &std::path::Path) -> Result<std::path::PathBuf> {
         super::links::beside_sidecars(file)
+    }
+
+    /// The directory in which an open or crashed database keeps the log of its B+tree file.
+    #[doc(hidden)]
+    pub fn log_dir(file: &std::path::Path) -> std::path::PathBuf {
+        leftover_log::dir_of(file)
+    }
+
+    /// Whether the engine's file is a hard link to a database, whose log may be beside another name.
+    #[doc(hidden)]
+    pub fn may_have_log_elsewhere(engine: &dyn Engine) -> Result<bool> {
+        Ok(leftover_log::may_be_elsewhere(engine)?)
     }
 
     /// The memory of the key index, for tests. This blocks writers while it traverses the index.

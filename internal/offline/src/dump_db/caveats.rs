@@ -9,6 +9,7 @@ use varve_state::evidence::Objection;
 use varve_state::layout::{MEMBER, QUARANTINE};
 use varve_syntax::shell;
 
+use super::embedded;
 use super::file::DbFile;
 use super::foreign::{is_foreign, known_buckets};
 use super::recover::{self, plural};
@@ -70,23 +71,10 @@ impl DbFile {
         Ok(())
     }
 
-    /// Whether this is a hard link to an embedded database, without the files that belong beside it.
     fn may_have_log_elsewhere(&self) -> bool {
-        let has = |key: &str| {
-            let found = self.look(|tree| tree.get(schema::META, key.as_bytes()));
-            found.is_ok_and(|value| value.is_some())
-        };
-        // A snapshot was written without checksums, and older releases of `Db` store no session ID.
-        let lacks_checksums = || {
-            BtreeSalvage::open_with_checksums(&self.fs(), &self.path)
-                .is_ok_and(|tree| tree.has_checksums().is_err())
-        };
         !self.is_lsm()
             && !matches!(self.given.kind, Kind::Packed(_))
-            && varve_vfs::FileStat::at(&self.path).is_ok_and(|file| file.links > 1)
-            && !self.has_checksum_file()
-            && lacks_checksums()
-            && (has(recover::META_SESSION) || !has(schema::META_CONSISTENT_INDEX))
+            && embedded::may_have_log_elsewhere(&self.path)
     }
 
     /// Fails for another program's intact bbolt file.

@@ -1,27 +1,59 @@
 //! An embedded `Db` that is open or has crashed keeps its newest commits in a log, `db.wal`. Its keys can be in named
 //! keyspaces.
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use varve_backend::{Bucket, Direction, KeyRange, Result, Scan, Snapshot, View, ViewScan};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_mvcc::Db;
 use varve_mvcc::schema::ALL_BUCKETS;
-use varve_vfs::DynFs;
+use varve_vfs::{DynFs, File, FileHooks, Fs, FsHooks, Hooked, LockKind, OpenOptions, RealFs};
 
 use crate::go_text::go_quoted;
 
 /// The log of a B+tree file, if it has one.
 pub(super) fn log_of(fs: &DynFs, file: &Path) -> Option<PathBuf> {
     let is_dir = |log: &PathBuf| fs.metadata(log).is_ok_and(|found| found.is_dir);
-    Some(file.with_added_extension("wal")).filter(is_dir)
+    Some(Db::log_dir(file)).filter(is_dir)
+}
+
+/// Whether a B+tree file is a hard link to an embedded database, without the files that belong beside it.
+pub(super) fn may_have_log_elsewhere(file: &Path) -> bool {
+    let fs = Arc::new(Hooked::new(RealFs::shared(), Unlocked));
+    let options = BtreeOptions {
+        read_only: true,
+        mmap: false,
+        ..BtreeOptions::default()
+    };
+    // The caller's own read reports a file that does not open.
+    BtreeEngine::open_unverified(fs, file, options)
+        .is_ok_and(|engine| Db::may_have_log_elsewhere(&engine).unwrap_or(true))
+}
+
+/// Reads files that are in use. Unlike `ReadOnlyFs` and a temporary copy, it shows the engine their link counts.
+#[derive(Debug)]
+struct Unlocked;
+
+impl FsHooks for Unlocked {
+    fn open(&self, fs: &dyn Fs, path: &Path, _: OpenOptions) -> io::Result<Box<dyn File>> {
+        let file = fs.open(path, OpenOptions::read_only())?;
+        Ok(Box::new(Hooked::new(file, Self)))
+    }
+}
+
+impl FileHooks for Unlocked {
+    fn try_lock(&self, _: &dyn File, _: LockKind) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 /// Warns of a log that is left out for the given reason.
 pub(super) fn warn_of_log(log: &Path, reason: &str) {
     // A closed stderr must not stop the dump.
     drop(writeln!(
-        std::io::stderr(),
+        io::stderr(),
         "warning: {} may have newer commits, which are not shown: {reason}",
         log.display()
     ));

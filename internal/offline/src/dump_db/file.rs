@@ -144,8 +144,8 @@ impl DbFile {
     pub(super) fn check_log_was_applied(&self) -> Result<()> {
         match self.log.as_ref().and_then(|log| log.borrow().error.clone()) {
             Some(error) => bail!(
-                "failed to apply {}.wal, so its newer commits are not shown: {error}",
-                self.path.display()
+                "failed to apply {}, so its newer commits are not shown: {error}",
+                Db::log_dir(&self.path).display()
             ),
             None => Ok(()),
         }
