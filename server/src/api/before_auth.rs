@@ -11,7 +11,8 @@ use varve_proto::etcdserverpb::{
     AlarmRequest, AuthRoleAddRequest, AuthUserAddRequest, AuthUserDeleteRequest,
     AuthUserGrantRoleRequest,
 };
-use varve_rpc::{Code, GATEWAY, Method, RequestCtx, RpcError, Status, decode};
+use varve_proto::rpc::{Code, Method, RpcError, Status};
+use varve_rpc::{GATEWAY, RequestCtx, decode};
 use varve_settings::protections::RequiredAuth;
 
 use super::auth;
