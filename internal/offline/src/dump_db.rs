@@ -29,7 +29,7 @@ mod index;
 mod keyspace;
 mod nested;
 mod pages;
-pub(crate) mod recover;
+pub(crate) mod readable;
 mod rows;
 mod scan;
 mod size;

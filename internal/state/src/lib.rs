@@ -8,9 +8,9 @@
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "only the other Varve crates use these items")]
 
+mod archive_replay;
 pub mod database;
 pub mod directory;
-pub mod disaster;
 pub mod evidence;
 mod initial_cluster;
 pub mod layout;
@@ -18,7 +18,7 @@ pub mod log_check;
 mod new_cluster;
 mod promotion;
 pub mod read_only;
-mod recovery;
+pub mod recover;
 pub mod refusal;
 pub mod repair_members;
 pub mod replay;
@@ -27,11 +27,11 @@ mod start_advice;
 pub mod stored_log;
 pub mod stored_release;
 
+pub use archive_replay::outcome::{Reached, Recovered, ReplayError};
+pub use archive_replay::rebuild::Rebuild;
+pub use archive_replay::{RestoreOptions, restore_archive, trial_restore};
 pub use initial_cluster::InitialCluster;
 pub use new_cluster::{Changes, Identity, MemberPlace, create, create_on_engine};
 pub use promotion::report::{Promoted, Recency};
 pub use promotion::{PromoteOptions, Standby};
-pub use recovery::outcome::{Reached, Recovered, ReplayError};
-pub use recovery::rebuild::Rebuild;
-pub use recovery::{RestoreOptions, restore_archive, trial_restore};
 pub use start_advice::{StartAdvice, conversion_command};

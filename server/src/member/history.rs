@@ -2,9 +2,9 @@
 use varve_archive::Position;
 use varve_raftnode::Node;
 use varve_raftnode::membership::{Cluster, member_id};
-use varve_state::disaster::Provenance;
 use varve_state::evidence::{Depth, LogScan};
 use varve_state::layout::DataDir;
+use varve_state::recover::Provenance;
 use varve_vfs::DynFs;
 
 use crate::peers::routes::History;

@@ -12,9 +12,9 @@ use varve_archive::Position;
 use varve_raftnode::membership::Member;
 /// The response to [`CONFIRM`], whose body is a [`MemberRequest`] with the member to leave out.
 pub(crate) use varve_state::directory::decision::Standing;
-use varve_state::disaster::Provenance;
 pub(crate) use varve_state::evidence::Origin;
 use varve_state::log_check::Lineage;
+use varve_state::recover::Provenance;
 
 use super::client::{Answer, PeerClient, PeerError};
 

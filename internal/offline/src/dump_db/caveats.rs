@@ -12,7 +12,7 @@ use varve_syntax::shell;
 use super::embedded;
 use super::file::DbFile;
 use super::foreign::{is_foreign, known_buckets};
-use super::recover::{self, plural};
+use super::readable::{self, plural};
 use crate::console::Console;
 use crate::wal_reader::{Unapplied, check_one_wal};
 
@@ -147,7 +147,7 @@ impl DbFile {
             Ok(index) => index
                 .and_then(|index| index[..].try_into().ok())
                 .map(u64::from_be_bytes),
-            Err(_) => recover::consistent_index(self),
+            Err(_) => readable::consistent_index(self),
         };
         let applied = applied.unwrap_or(0);
         if Unapplied::is_empty(dir, applied).unwrap_or(false) {

@@ -3,7 +3,7 @@ use varve_backend::{Direction, KeyRange, Result, Snapshot};
 use varve_mvcc::schema;
 use varve_mvcc::store::RowKey;
 
-use super::recover::{META_SESSION, is_valid};
+use super::readable::{META_SESSION, is_valid};
 
 /// Other programs also name a bucket `meta`, `key` or `members`, but not this many.
 const CONCLUSIVE_BUCKETS: usize = 5;

@@ -16,7 +16,7 @@ const BUCKETS: [&[u8]; 7] = [
 /// What would be shown of a pair.
 pub fn pair(bucket: usize, key: &[u8], value: &[u8]) {
     for bucket in schema::ALL_BUCKETS {
-        let _is_valid = super::recover::is_valid(bucket, key, &value.to_vec().into());
+        let _is_valid = super::readable::is_valid(bucket, key, &value.to_vec().into());
     }
     super::diff::records::fuzz(key, value);
     let bucket = BUCKETS[bucket % BUCKETS.len()];

@@ -14,7 +14,7 @@ use super::decode;
 use super::embedded::{quoted_key, stored_key};
 use super::file::DbFile;
 use super::keyspace::Latest;
-use super::recover::{self, Recovered, Row};
+use super::readable::{self, Recovered, Row};
 use crate::console::Console;
 use crate::go_text::{go_quoted, unhex};
 use crate::objects;
@@ -75,7 +75,7 @@ fn narrow<'a>(
 
 pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<bool> {
     let selector = Selector::new(&args.keys)?;
-    let (latest, recovered) = recover::fold(db, |latest: &mut Latest<_>, row| {
+    let (latest, recovered) = readable::fold(db, |latest: &mut Latest<_>, row| {
         if selector.matches(&row) && (args.rev == 0 || row.key.revision.main <= args.rev) {
             latest.add(&row, || detached(&row));
         }
@@ -130,7 +130,7 @@ pub(super) fn get(db: &DbFile, args: &Get, console: &mut Console<'_>) -> Result<
 
 pub(super) fn history(db: &DbFile, args: &Keys, console: &mut Console<'_>) -> Result<bool> {
     let selector = Selector::new(args)?;
-    let (rows, recovered) = recover::fold(db, |rows: &mut BTreeMap<_, _>, row| {
+    let (rows, recovered) = readable::fold(db, |rows: &mut BTreeMap<_, _>, row| {
         if selector.matches(&row) {
             rows.extend([detached(&row)]);
         }

@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 
 use varve_mvcc::Revision;
 
-use super::recover::Row;
+use super::readable::Row;
 
 /// A summary of each key's newest row. Rows may be added in any order.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use super::args::Size;
 use super::embedded::{quoted_key, stored_key};
 use super::file::DbFile;
 use super::keyspace::Latest;
-use super::recover;
+use super::readable;
 use crate::console::Console;
 use crate::json_text::bytes_value;
 use crate::objects;
@@ -39,7 +39,7 @@ pub(super) fn run(db: &DbFile, args: &Size, console: &mut Console<'_>) -> Result
         .unwrap_or_default()
         .as_encoded_bytes();
     let prefix = &stored_key(args.keyspace.as_deref(), prefix)[..];
-    let (mut tally, recovered) = recover::fold(db, |tally: &mut Tally, row| {
+    let (mut tally, recovered) = readable::fold(db, |tally: &mut Tally, row| {
         let filter = tally.filter.get_or_insert_with(|| args.objects.filter());
         let value = (!row.key.tombstone).then_some(&row.kv.value[..]);
         if row.kv.key.starts_with(prefix)

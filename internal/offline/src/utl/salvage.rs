@@ -13,7 +13,7 @@ use super::exit::bad_feature;
 use super::print::Format;
 use crate::console::Console;
 use crate::dump_db::Latest;
-use crate::dump_db::recover::{self, LossKind, Scope};
+use crate::dump_db::readable::{self, LossKind, Scope};
 
 pub(super) mod args;
 mod assess;
@@ -47,7 +47,7 @@ pub(super) fn run(
     let mut output = Output::create(&args.output)?;
 
     let mut leases = Latest::default();
-    let recovered = recover::read(&input.db, Scope::All, &mut |row| {
+    let recovered = readable::read(&input.db, Scope::All, &mut |row| {
         leases.add(&row, || row.kv.lease);
         output.put(schema::KEY, row.key.encode(), &row.stored)
     })?;

@@ -7,7 +7,7 @@ use varve_archive::{Target, format_time, unix_ms};
 use varve_settings::sources::repeatable;
 use varve_settings::time::PointInTime;
 use varve_state::directory::absolute;
-use varve_state::disaster::is_url;
+use varve_state::recover::is_url;
 use varve_syntax::shell;
 
 use crate::config::{Config, Environment};

@@ -3,7 +3,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use varve_raftnode::membership::Cluster;
-use varve_state::disaster::{Chosen, Provenance, Survey};
+use varve_state::recover::{Chosen, Provenance, Survey};
 
 use super::{Args, Failure};
 use crate::config::Config;

@@ -3,7 +3,7 @@ use indicatif::HumanBytes;
 use sha2::{Digest as _, Sha256};
 use varve_raftnode::membership::Cluster;
 use varve_state::directory::absolute;
-use varve_state::disaster::{Chosen, OwnEnd, Source, Survey};
+use varve_state::recover::{Chosen, OwnEnd, Source, Survey};
 use varve_syntax::shell;
 
 use super::args::Args;

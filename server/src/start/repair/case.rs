@@ -6,10 +6,10 @@ use varve_machine::StartError;
 use varve_state::StartAdvice as _;
 use varve_state::directory::decision::{Archived, Flags, Progress, Seen, Source};
 use varve_state::directory::repair::{DiskError, Failure};
-use varve_state::disaster::Provenance;
 use varve_state::evidence::{
     Damage, Db, Depth, Examination, Finding, Log, Origin, Restore, StoredState, identify,
 };
+use varve_state::recover::Provenance;
 use varve_wal::outline::FIRST_TERM;
 
 use super::Repair;

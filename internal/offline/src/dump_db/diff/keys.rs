@@ -13,7 +13,7 @@ use crate::dump_db::args::Diff;
 use crate::dump_db::embedded::quoted_key;
 use crate::dump_db::file::DbFile;
 use crate::dump_db::keyspace::Latest;
-use crate::dump_db::recover::{self, plural};
+use crate::dump_db::readable::{self, plural};
 use crate::go_text::hex;
 use crate::id::Id;
 use crate::json_text::bytes_value;
@@ -97,7 +97,7 @@ impl Side {
             .as_deref()
             .unwrap_or_default()
             .as_encoded_bytes();
-        let (keys, recovered) = recover::fold(db, |keys: &mut Latest<_>, row| {
+        let (keys, recovered) = readable::fold(db, |keys: &mut Latest<_>, row| {
             let is_visible = args.rev == 0 || row.key.revision.main <= args.rev;
             let (key, value) = (
                 &row.kv.key,

@@ -15,7 +15,7 @@ use varve_wal::outline::FIRST_TERM;
 use crate::console::Console;
 use crate::dump_db::decode;
 use crate::dump_db::file::DbFile;
-use crate::dump_db::recover::plural;
+use crate::dump_db::readable::plural;
 use crate::dump_db::user::User;
 use crate::go_text::go_quoted;
 use crate::id::{self, Id};

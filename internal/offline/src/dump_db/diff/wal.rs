@@ -14,7 +14,7 @@ use varve_wal::Wal;
 
 use super::log::{Indexes, Side};
 use crate::console::Console;
-use crate::dump_db::recover::plural;
+use crate::dump_db::readable::plural;
 use crate::id::Id;
 
 /// The term of the entries that each initial member writes for itself.

@@ -11,7 +11,7 @@ use varve_proto::mvccpb::KeyValue;
 
 use super::{Fault, Severity};
 use crate::dump_db::file::Reading;
-use crate::dump_db::recover::is_loadable;
+use crate::dump_db::readable::is_loadable;
 
 /// The faults of each severity that are listed.
 const MAX_FAULTS: usize = 1000;

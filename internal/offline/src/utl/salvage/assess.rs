@@ -11,7 +11,7 @@ use varve_state::read_only::ReadOnlyFs;
 use varve_syntax::shell;
 
 use super::input::Input;
-use crate::dump_db::recover::{END, Loss, LossKind, Recovered, plural};
+use crate::dump_db::readable::{END, Loss, LossKind, Recovered, plural};
 use crate::dump_db::{Latest, User};
 use crate::wal_reader::Unapplied;
 

@@ -7,7 +7,7 @@ use varve_mvcc::schema;
 
 use super::assess::{Assessment, Verdict};
 use crate::console::Console;
-use crate::dump_db::recover::{Loss, plural};
+use crate::dump_db::readable::{Loss, plural};
 use crate::go_text::go_quoted;
 use crate::json_text::bytes_value;
 

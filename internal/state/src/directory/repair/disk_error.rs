@@ -80,7 +80,7 @@ mod tests {
 
     use super::super::Failure;
     use super::*;
-    use crate::recovery::rebuild::Rebuild;
+    use crate::archive_replay::rebuild::Rebuild;
 
     fn rebuild(fs: &DynFs, dir: &Path) -> Result<(), Failure> {
         let put = |index: u64| {

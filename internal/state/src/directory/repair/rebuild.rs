@@ -8,9 +8,9 @@ use varve_vfs::durable;
 use varve_wal::outline::Outline;
 
 use super::difference::difference;
+use crate::archive_replay::outcome::ReplayError;
+use crate::archive_replay::rebuild::{EntrySource, Rebuild};
 use crate::evidence::{Depth, Examination, Files, Image, LogScan};
-use crate::recovery::outcome::ReplayError;
-use crate::recovery::rebuild::{EntrySource, Rebuild};
 
 /// Why a source is unusable.
 pub type Failure = Box<dyn Error + Send + Sync>;

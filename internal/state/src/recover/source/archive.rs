@@ -5,19 +5,19 @@ use super::{Failure, Request, Source};
 
 /// The history that an archive would restore.
 #[derive(Debug)]
-pub(in crate::disaster) struct Archived {
+pub(in crate::recover) struct Archived {
     archive: Archive,
-    pub(in crate::disaster) chain: Chain,
+    pub(in crate::recover) chain: Chain,
     /// The last entry that can be reached. It is unknown for a rewind to a revision.
-    pub(in crate::disaster) position: Position,
+    pub(in crate::recover) position: Position,
 }
 
 /// The cluster IDs and the highest revision in an archive.
 #[derive(Debug, Default)]
-pub(in crate::disaster) struct Histories {
-    pub(in crate::disaster) current: Vec<u64>,
-    pub(in crate::disaster) superseded: Vec<u64>,
-    pub(in crate::disaster) revision: i64,
+pub(in crate::recover) struct Histories {
+    pub(in crate::recover) current: Vec<u64>,
+    pub(in crate::recover) superseded: Vec<u64>,
+    pub(in crate::recover) revision: i64,
 }
 
 impl Source {
@@ -119,7 +119,7 @@ impl Source {
 
 impl Archived {
     /// A new chain that ends at `position`.
-    pub(in crate::disaster) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
+    pub(in crate::recover) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
         let target = match self.chain.target() {
             revision @ Target::Revision(_) => revision,
             _ => Target::Index(self.position.index),
