@@ -26,3 +26,6 @@ pub use rules::{
     diagnose, is_nearly_full, is_quorum_loss_unproven, lacks_quorum, name_of, replication,
     unassessed_disks,
 };
+
+/// The first revision of 15 digits. Lua's JSON encoder keeps 14, so clients such as APISIX would round it.
+pub const REVISION_LIMIT: i64 = 100_000_000_000_000;

@@ -13,7 +13,7 @@ use varve_state::Identity;
 use varve_state::directory::absolute;
 use varve_state::evidence::Journal;
 use varve_state::layout::{DataDir, unusable};
-use varve_state::recover::{Chosen, NewCluster, Record, Request, Revision, Survey, Swap};
+use varve_state::recover::{Bump, Chosen, NewCluster, Record, Request, Survey, Swap};
 use varve_state::replay::Scratch;
 use varve_syntax::shell;
 use varve_vfs::{DynFs, durable, owner};
@@ -318,18 +318,12 @@ fn build(
     members: &InitialCluster,
     root: &Path,
 ) -> Result<(String, Option<Cluster>), Failure> {
-    let now = SystemTime::UNIX_EPOCH
-        .elapsed()
-        .unwrap_or_default()
-        .as_micros();
+    let revision =
+        Bump::from(args.bump_revision).revision(survey.highest_revision(), SystemTime::now())?;
     let new = NewCluster {
         identity: Identity::new(&config.name, members, &config.initial_cluster_token)?,
         cluster_id: nonce()?.max(1),
-        revision: Revision::after(
-            survey.highest_revision(),
-            now.try_into()?,
-            args.bump_revision,
-        )?,
+        revision: revision.ok_or("--bump-revision must be positive")?,
         engine: engine(config, survey),
     };
     print(&format!("Copying {}", chosen.describe()));

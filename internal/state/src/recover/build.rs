@@ -5,7 +5,6 @@ use std::path::Path;
 use varve_archive::{Origin, Position, Target};
 use varve_backend::{Direction, KeyRange, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_diagnosis::remedy::REVISION_BUMP;
 use varve_machine::EngineKind;
 use varve_machine::apply::v2_store::has_user_data;
 use varve_mvcc::schema;
@@ -31,13 +30,10 @@ pub struct NewCluster {
     pub identity: Identity,
     /// It must be random, so that no old member and no other recovery has it.
     pub cluster_id: u64,
-    pub revision: Revision,
+    /// The result of [`super::Bump::revision`].
+    pub revision: i64,
     pub engine: EngineKind,
 }
-
-/// The revision at which a recovered cluster begins. All earlier ones are compacted.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Revision(i64);
 
 /// The result of [`Chosen::build`].
 #[derive(Clone, Debug)]
@@ -62,29 +58,6 @@ struct Filled {
     warnings: Vec<String>,
 }
 
-impl Revision {
-    /// One second of the clock.
-    const MARGIN: i64 = 1_000_000;
-
-    /// Lost disks and earlier recoveries leave no trace of the revisions that clients have seen. No cluster writes a
-    /// revision per microsecond, so the Unix time in microseconds stays ahead of all of them. If a source is ahead of
-    /// the clock, the clock proves nothing, and the restores' usual bump applies.
-    pub fn after(highest: i64, now_micros: i64, bump: Option<i64>) -> Result<Self, String> {
-        let revision = match bump {
-            Some(bump) => highest.saturating_add(bump),
-            None if highest < now_micros => now_micros.max(highest + Self::MARGIN),
-            None => highest.saturating_add(REVISION_BUMP),
-        };
-        // The new cluster needs room for its own revisions.
-        if revision <= highest || revision > i64::MAX / 2 {
-            return Err(format!(
-                "failed to bump revision {highest} to {revision}: the result must be higher, and below 2^62"
-            ));
-        }
-        Ok(Self(revision))
-    }
-}
-
 impl Chosen<'_> {
     /// Creates the data directory `root`, with its WAL in `member/wal`. `progress` receives the bytes copied so far.
     pub fn build(
@@ -93,7 +66,7 @@ impl Chosen<'_> {
         new: &NewCluster,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Built, Failure> {
-        let (fs, Revision(revision)) = (&self.survey.request.fs, new.revision);
+        let (fs, revision) = (&self.survey.request.fs, new.revision);
         let place = MemberPlace::new(root.to_owned(), None);
         let changes = Changes {
             revision_bump: Some(1),
@@ -282,25 +255,5 @@ impl Chosen<'_> {
         };
         // The archive may be unreadable now, and a snapshot does not name its cluster.
         origin.replacing_all(request.archive.is_some())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    const NOW: i64 = 1_800_000_000_000_000;
-
-    #[test]
-    fn the_revision_exceeds_the_sources_and_the_clock() {
-        let after = |highest, now, bump| Revision::after(highest, now, bump).map(|it| it.0);
-        assert_eq!(after(7, NOW, None), Ok(NOW));
-        assert_eq!(after(NOW - 1, NOW, None), Ok(NOW + 999_999));
-        assert_eq!(after(NOW, NOW, None), Ok(NOW + REVISION_BUMP));
-        assert_eq!(after(7, 0, None), Ok(7 + REVISION_BUMP));
-        assert_eq!(after(7, NOW, Some(5)), Ok(12));
-        for bump in [0, -1, i64::MAX] {
-            assert!(after(7, NOW, Some(bump)).is_err());
-        }
     }
 }

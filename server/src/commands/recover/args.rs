@@ -53,9 +53,9 @@ pub(in crate::commands) struct Args {
     #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "",
         conflicts_with_all = ["only", "to_time", "to_revision", "timeline", "alone", "bump_revision", "sources"])]
     pub(super) follow: Option<String>,
-    /// Continue at the sources' highest revision plus this [default: the Unix time in microseconds, if that is higher]
-    #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(i64).range(1..))]
-    pub(super) bump_revision: Option<i64>,
+    /// Continue at the sources' highest revision plus this [default: continue at a revision that the clock gives]
+    #[arg(long, value_name = "COUNT")]
+    pub(super) bump_revision: Option<u64>,
     /// A snapshot, a copy of a data directory, a WAL directory or an archive URL to consider too
     #[arg(value_name = "SOURCE")]
     pub(super) sources: Vec<String>,
