@@ -112,6 +112,7 @@ impl Chosen<'_> {
                 source_cluster_id: self.cluster_id(),
                 source_end: self.served().end,
                 source_revision,
+                restore_id: None,
             },
             source_members: self.members().or(old_members.as_ref()).cloned(),
             replaced_members: self.survey.own_members().cloned(),

@@ -22,6 +22,10 @@ pub struct Provenance {
     /// The last revision that the source has served.
     #[serde(default)]
     pub source_revision: i64,
+    /// Set by a restore that lists several members. It is equal for members that were restored from the same data, with
+    /// the same members and token, whatever their revisions.
+    #[serde(default)]
+    pub restore_id: Option<u64>,
 }
 
 /// The contents of `member/recovered`.
