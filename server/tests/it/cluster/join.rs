@@ -145,7 +145,9 @@ fn joining_waits_until_required_authentication_is_enabled() {
     std::fs::write(&file, "secret\n").unwrap();
     let flag = |name| format!("--{name}-password-file={}", file.display());
     group.flags = vec!["--bcrypt-cost=4".to_owned(), flag("root")];
-    group.start_all();
+    // `start_all` would wait until it serves keys.
+    start(&mut group, 0);
+    assert_eq!(roles(&group), (1, 0));
     let seat = joiner(&mut group, &[0]);
     group.seats[seat].flags.push(flag("join"));
     start(&mut group, seat);
