@@ -364,8 +364,11 @@ fn a_copy_at_another_address_is_forced_beside_its_cluster() {
     let copy = group.add_seat(binary());
     std::fs::rename(&group.seats[0].data_dir, &group.seats[copy].data_dir).unwrap();
     group.seats[copy].flags = vec!["--force-new-cluster".into()];
+    // It does not wait for a member that would never contact it.
+    group.seats[2].signal(Signal::STOP);
     group.start(copy, &[copy], "new");
     assert_eq!(value(&group, copy), "copied");
+    group.seats[2].signal(Signal::CONT);
     group.ctl_at_last(&[1], &["put", "k", "acknowledged"]);
     assert_eq!(value(&group, copy), "copied");
 }

@@ -13,6 +13,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use varve_machine::StartError;
+use varve_raftnode::membership::Member;
 use varve_state::StartAdvice as _;
 use varve_state::evidence::{Examination, Objection, StoredState};
 use varve_state::layout::unusable;
@@ -21,7 +22,7 @@ use varve_state::side_file::SideFile;
 pub(crate) use self::quorum::Asker;
 use self::quorum::Responses;
 use super::Repair;
-use super::survey::Network;
+use super::survey::{Network, Response};
 use crate::seeded::RecoveryBug;
 use crate::start::advice;
 
@@ -80,7 +81,12 @@ impl Repair<'_> {
                 "force-new-cluster is set, but {url} is starting too, and may have the same setting"
             )
         } else {
-            return Ok(responses.silent().cloned());
+            let is_copy = || {
+                members
+                    .member(id)
+                    .is_some_and(|own| self.is_elsewhere(own, network))
+            };
+            return Ok(responses.silent().filter(|_| !is_copy()).cloned());
         };
         // A supervisor retries, and must not succeed as soon as one of those members restarts.
         if asker == Asker::Member {
@@ -91,6 +97,20 @@ impl Repair<'_> {
             what,
             advice::FORCED_BESIDE_QUORUM,
         ))
+    }
+
+    /// Whether the URLs of `own`, this member's entry in its member list, lead to another process or to none.
+    fn is_elsewhere(&self, own: &Member, network: &dyn Network) -> bool {
+        // The advertised URLs can be out of date, in which case this member answers its own request.
+        let answers = || {
+            let responses = network.ask(std::slice::from_ref(&own.peer_urls), 0);
+            matches!(responses[..], [Response::Early(_)])
+        };
+        !self
+            .own_urls()
+            .iter()
+            .any(|url| own.peer_urls.contains(url))
+            && !answers()
     }
 
     fn is_force_checked(&self) -> Result<bool, StartError> {
