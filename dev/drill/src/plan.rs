@@ -443,7 +443,7 @@ pub(crate) enum Absence {
 pub(crate) enum Others {
     Stopped,
     AddedAgain,
-    LeftRunning,
+    StartedAgain,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]

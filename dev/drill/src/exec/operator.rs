@@ -216,24 +216,16 @@ impl World {
         self.require_forceable(name)?;
         let mut former = self.cluster_of(name)?;
         self.note_served(name);
-        self.stop_all(
-            if others == Others::LeftRunning {
-                std::slice::from_ref(&name)
-            } else {
-                &former
-            },
-            Shutdown::Term,
-        )?;
+        let mut returning = former.clone();
+        returning.retain(|other| {
+            others == Others::StartedAgain && *other != name && self.members[other].is_awake()
+        });
+        self.stop_all(&former, Shutdown::Term)?;
         self.take_over_disk(name)?;
         let member = self.member(name);
         (member.config.force, member.forcing) = (true, Some(keep_flag));
-        // The start is refused if it reaches a quorum.
-        let mut awake = former.clone();
-        awake.retain(|other| self.members[other].is_awake());
-        awake.iter().try_for_each(|other| self.freeze(*other))?;
-        let started = self.start(name);
-        self.launch_all(&awake)?;
-        started?;
+        self.start(name)?;
+        self.launch_all(&returning)?;
         self.observe()?;
         former.retain(|other| *other != name && others == Others::AddedAgain);
         former

@@ -212,16 +212,13 @@ impl Display for Step {
                 keep_flag,
                 others,
             } => format!(
-                "{} {member} with --force-new-cluster, and {}{}",
-                match others {
-                    Others::LeftRunning => "While the other members are briefly frozen, restart",
-                    _ => "Stop the cluster, start",
-                },
+                "Stop the cluster, start {member} with --force-new-cluster, and {}{}",
                 flag(keep_flag),
-                when(
-                    &(*others == Others::AddedAgain),
-                    ". Wipe the other members and add them again"
-                )
+                match others {
+                    Others::Stopped => "",
+                    Others::AddedAgain => ". Wipe the other members and add them again",
+                    Others::StartedAgain => ". Start the other members with their old data",
+                }
             ),
             Self::Backup { member, how } => format!("Copy the directory of {member} {how}"),
             Self::Clone {

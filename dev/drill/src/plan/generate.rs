@@ -537,9 +537,9 @@ impl Generator {
     }
 
     fn force(&mut self) {
-        use Others::{AddedAgain, LeftRunning, Stopped};
+        use Others::{AddedAgain, StartedAgain, Stopped};
         let (member, keep_flag) = (self.member(), self.chance(60));
-        let others = self.pick(&[AddedAgain, AddedAgain, AddedAgain, Stopped, LeftRunning]);
+        let others = self.pick(&[AddedAgain, AddedAgain, AddedAgain, Stopped, StartedAgain]);
         if others != AddedAgain {
             let former = std::mem::replace(self.cluster(member), vec![member]);
             if self.chance(30) {
