@@ -1,7 +1,7 @@
 //! The revision at which a cluster that is built from old data continues.
 //!
 //! Clients remember revisions that the data lacks, and lost disks and earlier recoveries leave no trace of those. The
-//! default is therefore a clock that counts 10 µs from 2026. No cluster sustains 100,000 revisions per second, so the clock
+//! default is therefore a clock that counts units of 10 microseconds from 2026. No cluster sustains 100,000 revisions per second, so the clock
 //! stays ahead of every earlier cluster, and below [`REVISION_LIMIT`] until 2057.
 use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
