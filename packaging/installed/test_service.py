@@ -82,8 +82,8 @@ class Service(unittest.TestCase):
             self.assertEqual(host.get("key"), "a")
             revision = json.loads(host.run("varvectl put other 1 -w json"))["header"]["revision"]
             self.assertGreater(revision, revisions[-1] + 1)
-            # Some clients parse JSON numbers as doubles.
-            self.assertLess(revision, 2**53)
+            # Lua prints only 14 digits.
+            self.assertLess(revision, 10**14)
             revisions.append(revision)
             self.assertEqual(host.run(f"find {DATA}/ /srv/log ! -user varve"), "")
 
@@ -107,12 +107,25 @@ class Service(unittest.TestCase):
             host.run(f"systemctl start $(systemd-escape --path --suffix mount {volume})")
         # The flags can also be in the unit, and the WAL on a volume inside the member's directory.
         host.run(f": > {SETTINGS}; mkdir -p {DATA}/member/wal; mount --bind /srv/log/wal {DATA}/member/wal")
-        host.drop_in("varve", "flags", "[Service]\nExecStart=\nExecStart=/usr/bin/varve --initial-cluster-token b")
+        start = "ExecStart=\nExecStart=/usr/bin/varve"
+        host.drop_in("varve", "flags", f"[Service]\n{start} --initial-cluster-token 'b of %H'")
         recover("")
         host.run("ls /srv/log/wal/*.wal /srv/log/wal/before-recovery-2/*.wal /second/before-recovery-2/snap/db")
 
-        host.drop_in("varve", "bind", f"[Service]\nBindPaths=/srv:{DATA}")
-        host.fails("varve recover --service", "BindPaths=")
+        # With each of these, the command would work on another directory than the service.
+        host.append("/srv/varve", "#!/bin/sh", "exec /usr/bin/varve --wal-dir /wal")
+        for lines, cause in [
+            (f"BindPaths=/srv:{DATA}", "BindPaths="),
+            (f"Environment=\n{start} --data-dir ${{STATE_DIRECTORY}}/default", "variable STATE_DIRECTORY"),
+            (f"{start} --wal-dir ${{INVOCATION_ID}}", "variable INVOCATION_ID"),
+            ("ExecStart=\nExecStart=/srv/varve", "a script"),
+            ("WorkingDirectory=~", "WorkingDirectory=~"),
+            ("EnvironmentFile=-/run/later", "does not exist yet"),
+            ("Environment=ETCD_DATA_DIR=/var/tmp/data", "PrivateTmp="),
+        ]:
+            host.drop_in("varve", "other", f"[Service]\n{lines}")
+            host.fails("varve recover --service a.db", cause)
+            host.run("rm /etc/systemd/system/varve.service.d/other.conf")
 
     def test_a_recovery_onto_new_disks(self) -> None:
         host = self.host
@@ -283,7 +296,6 @@ class Service(unittest.TestCase):
             "varveutl restore --from file:///srv/archive --data-dir archived",
             "cp -a default /srv/data; varveutl snapshot restore BASE --data-dir /srv/data.restored",
             "mv /srv/data{,.old}; varveutl snapshot restore BASE --data-dir /srv/data",
-            "varveutl promote default --data-dir promoted",
             f"""systemd-run --unit by-root --service-type=notify varve --name box --data-dir {DATA} --auto-tls \
                 --listen-metrics-urls https://127.0.0.1:2381 \
                 --listen-client-urls http://127.0.0.1:2379 --advertise-client-urls http://127.0.0.1:2379 \

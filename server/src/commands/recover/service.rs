@@ -11,7 +11,9 @@ use varve_vfs::{RealFs, durable, is_link_or_mount};
 
 use super::Failure;
 use super::args::Args;
-use crate::commands::unit::{check_mounted, output, property, spellings, with_settings};
+use crate::commands::unit::{
+    check_mounted, check_shared, output, property, spellings, with_settings,
+};
 use crate::config::{Config, Environment};
 
 /// Set for the process that already has the unit's settings.
@@ -46,12 +48,14 @@ pub(super) fn enter(args: &Args, environment: &Environment) -> Result<(), Failur
 /// Fails unless the service could use the member's directories.
 pub(super) fn check_directories(unit: &str, config: &Config, dir: &DataDir) -> Result<(), Failure> {
     check_mounted(&[&dir.snap, &dir.wal])?;
+    let archive = config.archive.as_ref();
+    let archive = archive.and_then(|it| it.url.strip_prefix("file://").map(Path::new));
+    let file = config.subject().config_file;
+    let paths = [&*dir.snap, &*dir.wal].into_iter().chain(archive);
+    check_shared(unit, &paths.chain(file.as_deref()).collect::<Vec<_>>())?;
     // The operator can go without an archive.
-    if let Some(root) = config
-        .archive
-        .as_ref()
-        .and_then(|it| it.url.strip_prefix("file://"))
-        && let Err(error) = check_mounted(&[root.as_ref()])
+    if let Some(root) = archive
+        && let Err(error) = check_mounted(&[root])
     {
         super::print(&format!(
             "Warning: the archive may look empty or unreadable, because {error}"
