@@ -1,5 +1,5 @@
 # shellcheck shell=bash disable=SC2154 # varve-switch shares its variables.
-# Part of varve-switch: rejects the hosts that it cannot switch safely. Nothing here changes the host.
+# Part of varve-switch: rejects the hosts that it cannot switch safely. Nothing here changes the member.
 
 # Prints the paths that the switch uses, as they are written and after resolving their links.
 involved_paths() {
@@ -24,14 +24,15 @@ check_volumes() {
 }
 
 # A purge deletes the member's settings, and the next installation writes the template. That would select other data,
-# or turn TLS off.
+# or turn TLS off. A running member has not been through a purge.
 check_settings_exist() {
     local conffiles
-    [ "$settings" = /etc/default/varve ] || return 0
+    [[ $settings = /etc/default/varve && $running != varve ]] || return 0
     conffiles=$(dpkg-query --show --showformat '${Conffiles}' varve)
     [[ $conffiles != *" $settings $(md5sum < "$settings" | cut -d ' ' -f 1)"* ]] ||
         fail "$settings is the package's template, as after a purge. Put the member's settings there first. Those from" \
-            "before the last switch are in /etc/default/etcd, and need /var/lib/varve in place of /var/lib/etcd"
+            "before the last switch are in /etc/default/etcd, and need /var/lib/varve in place of /var/lib/etcd." \
+            "If the member has always used the template, start varve.service first"
 }
 
 check_units() {
@@ -99,38 +100,41 @@ check_other_members() {
         sed -E 's#/[^/]*\.wal$##; s#/before-recovery-[0-9]+(/wal)?$##; s#/member/(snap|wal)$##' | sort -u)
 }
 
-# etcd ignores a variable that it does not know. Without --certs-dir, it would then serve plaintext.
-check_settings_for_etcd() {
-    local files flags flag variable found=()
-    mapfile -t files < <(config_files)
-    flags=$(varve --help | sed -n '/^Varve-only flags/,/^$/{s/.*: //; p}' | grep -oP -- '--\K[a-z-]+')
-    for flag in $flags; do
-        variable=ETCD_${flag^^}
-        if grep -qP "^\s*${variable//-/_}\s*=|(^|[\s\"'={,])(--?$flag([=\s\"']|$)|${flag}[\"']?\s*:)" \
-            <(without_comments "$settings" "${files[@]}"); then
-            found+=("--$flag")
-        fi
-    done
-    [ "${#found[@]}" -eq 0 ] || fail "etcd does not support ${found[*]}. Remove them from $settings ${files[*]}." \
-        "For --certs-dir, varve preflight --service prints etcd's settings"
-    check_allowed_names "${files[@]}"
+# preflight SECTIONS [FLAG...]: runs `varve preflight` with the member's settings, and fails on an error in these sections
+# of its report. It cannot use --service, because the unit may be masked. check_units has excluded other settings.
+preflight() {
+    local report=$journal/preflight errors
+    rm -f "$report"
+    # shellcheck disable=SC2016 # systemd expands it.
+    systemd-run --quiet --collect --service-type=oneshot --property "StandardOutput=file:$report" \
+        --property SuccessExitStatus=1 --property "EnvironmentFile=-$settings" \
+        --property "Environment=DAEMON_ARGS= ETCD_NAME=$(uname -n) ETCD_DATA_DIR=/var/lib/${settings##*/}/default" \
+        -- /usr/bin/varve preflight --offline "${@:2}" -- '$DAEMON_ARGS' || true
+    grep -qsE '^Preflight (passed|failed)' "$report" || fail "varve preflight did not finish: $(cat "$report")"
+    errors=$(sed -nE "s/^error +($1) +//p" "$report")
+    [ -z "$errors" ] || fail "the member's settings, from $settings, do not allow the switch:"$'\n'"$errors"
 }
 
-# Before 3.5.15, etcd would ignore these keys, and accept every certificate of the CA.
-check_allowed_names() {
-    local version
-    # An empty value is followed by a line that is not a list item.
-    grep -qizP 'allowed-(cn|hostname)["\x27]?\s*:(?!\s*(\[\s*\]|""|\x27\x27|null|~))([ \t]*[^\s#]|[^\n]*\n\s*[-[])' \
-        <(without_comments "$@" | tr -d '\r') || return 0
-    version=$(/usr/bin/etcd --version | sed -n 's/^etcd Version: //p')
-    dpkg --compare-versions "$version" ge 3.5.15 ||
-        fail "etcd $version ignores allowed-cn and allowed-hostname in $*. Install etcd 3.5.15 or later, or configure the" \
-            "member with variables instead of the file. To accept every certificate of the CA, remove those keys"
+# Writes the files that etcd needs in place of Varve's settings to $translated, if any. Varve must accept the settings too,
+# or an undo could not start it. A resumed switch keeps the result unless the operator has edited the settings, because
+# the files that they name may have moved.
+translate_settings() {
+    local files digest
+    mapfile -t files < <(config_files)
+    digest=$(sed -E "$rename_home" "$(settings_file)" "${files[@]}" | sha256sum)
+    ! grep -qsxF "$digest" "$translated/digest" || return 0
+    rm -rf "$translated"
+    mkdir "$translated"
+    preflight "configuration|certificates|rollback$([[ -n $stage || -z $running ]] || echo '|data')" \
+        --translate-for=/usr/bin/etcd --translate-to="$translated"
+    sed -nE 's/^note +rollback +/note: /p' "$journal/preflight"
+    sync --file-system "$translated"
+    echo "$digest" > "$translated/digest"
 }
 
 stop_command() {
     local services=$from
-    [ "${#old_drop_ins[@]}" -eq 0 ] || services="etcd varve"
+    if [[ ${#old_drop_ins[@]} -gt 0 ]] || { [ "$to" = etcd ] && ! is_migrated; }; then services="etcd varve"; fi
     echo "systemctl mask $services; systemctl stop --job-mode=ignore-dependencies $services"
 }
 

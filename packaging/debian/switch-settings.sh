@@ -1,6 +1,9 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # varve-switch shares its variables.
 # Part of varve-switch: finds the member's files from the environment file $settings.
 
+# Debian's newer etcd packages have no environment file, and then the unit's defaults apply.
+settings_file() { if [[ $settings = */etcd ]] && ! is_present "$settings"; then echo /dev/null; else echo "$settings"; fi; }
+
 # Prints the last value after the pattern $1. Unless it is quoted, it ends at a comment or at one of the characters $2.
 value_after() {
     tr -d '\r' | { grep -oP -- "$1\s*(\"\K[^\"]*|'\K[^']*|\K[^\"'\s#]((?! +#)[^$2\"'])*)" || true; } |
@@ -10,8 +13,8 @@ value_after() {
 # Prints the value of the flag $1 in the environment file.
 flag_value() {
     local variable=ETCD_${1^^}
-    without_comments "$settings" | value_after "^\s*${variable//-/_}\s*=" '' | grep . ||
-        without_comments "$settings" | value_after "-${1}[= ]" ' '
+    without_comments "$(settings_file)" | value_after "^\s*${variable//-/_}\s*=" '' | grep . ||
+        without_comments "$(settings_file)" | value_after "-${1}[= ]" ' '
 }
 
 # Prints the member's --config-file, which may have moved with the data.
@@ -50,7 +53,7 @@ has_wal_open() { has_open "$1" "$wal" -name '*.wal'; }
 # Sets `paths`, the member's directories `data` and `wal`, and `identity` to the inodes of its state, which a rename preserves.
 locate_member() {
     local pid pids open state segments
-    [ -f "$settings" ] || fail "$settings does not exist"
+    [ -e "$(settings_file)" ] || fail "$settings does not exist"
     mapfile -t paths < <(configured_paths)
     data=$(setting data-dir)
     state=$(current "$data/member")
@@ -85,7 +88,7 @@ configured_paths() {
     local files space
     mapfile -t files < <(config_files)
     for space in '' ' '; do
-        without_comments "$settings" "${files[@]}" | tr -d '\r' |
+        without_comments "$(settings_file)" "${files[@]}" | tr -d '\r' |
             grep -oP "(^|[=,\"'[ ]|(file|unixs?)://)\K/+[^/,\"' ][^]},\"'$space]*" || true
     done | sort -u
 }

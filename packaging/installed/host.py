@@ -35,6 +35,7 @@ RECOVERY = ("recovery.md", "With the packaged service")
 class Host(Shell):
     def __init__(self, test: unittest.TestCase) -> None:
         self.recovery_commands = 0
+        self.path = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin"
         self.root = Path(test.enterContext(tempfile.TemporaryDirectory(dir="/tmp")))
         test.addCleanup(OUTSIDE.run, f"umount -l {self.root}")
         subprocess.run([Path(__file__).with_name("make-root"), self.root, str(ROOT_ID)], check=True)
@@ -80,9 +81,14 @@ class Host(Shell):
         self.boot()
 
     def command(self, script: str) -> list[str]:
-        env = ["PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin", "ETCDCTL_COMMAND_TIMEOUT=30s"]
+        env = [f"PATH={self.path}", "ETCDCTL_COMMAND_TIMEOUT=30s"]
         enter = ["nsenter", "-t", str(self.pid), "-U", "-m", "-p", "-n", "-u", "-i"]
         return [*enter, "env", "-i", "-C", "/root", *env, "bash", "-ec", script]
+
+    def use_uutils(self) -> None:
+        """Later scripts get uutils' coreutils, as on Ubuntu."""
+        self.path = f"/usr/lib/cargo/bin/coreutils:{self.path}"
+        assert "GNU" not in self.run("cp --version")
 
     def logs(self) -> str:
         return self.attempt("journalctl -n 15 | cut -c 1-500")[1]

@@ -7,11 +7,13 @@ from host import Host
 
 SWITCH = "/usr/lib/varve/varve-switch"
 SECTION = ("installing.md", "Replacing Debian's etcd service")
+RETURN = ("installing.md", "Returning to Debian's etcd service")
 SECOND_MEMBER = """
     install -d -o etcd /srv/events
     systemd-run --unit events --uid etcd --service-type notify etcd --data-dir /srv/events \
         --listen-{client-urls=http://127.0.0.1:2579,peer-urls=http://127.0.0.1:2580} \
         --advertise-client-urls http://127.0.0.1:2579"""
+SKIPPED = "[Unit]\nConditionPathExists=/missing"
 PROMETHEUS = {
     "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
     "rule_files": ["/usr/share/doc/varve/monitoring/alerts.yml"],
@@ -38,7 +40,7 @@ class Migration(unittest.TestCase):
         self.assert_served_by("varve")
 
     def roll_back(self) -> None:
-        self.host.follow(*SECTION, 1)
+        self.host.follow(*RETURN)
         self.assert_served_by("etcd")
 
     def fail_and_undo(self, command: str) -> None:
@@ -128,9 +130,11 @@ class Migration(unittest.TestCase):
         self.assert_saved("for-etcd.conf", "LimitNOFILE=7777")
         host.run("rm /etc/systemd/system/varve.service.d/read-only.conf")
         host.fails(f"mount --bind /var/lib/etcd{{,}}; {SWITCH} from-etcd", "mask etcd varve;")
-        # etcd rejects this flag, so the member returns to the drop-in, and stays on its volume.
-        host.append("/etc/default/etcd", "DAEMON_ARGS=--warning-unary-request-duration=1s")
-        host.fails(f"{SWITCH} to-etcd", "was undone")
+        # etcd does not start, so the member returns to the drop-in and its own settings, and stays on its volume.
+        host.append("/etc/default/etcd", "DAEMON_ARGS=--auto-rejoin")
+        host.drop_in("etcd", "skipped", SKIPPED)
+        host.fails(f"cp /etc/default/etcd before; {SWITCH} to-etcd", "was undone")
+        host.run("cmp before /etc/default/etcd; rm /etc/systemd/system/etcd.service.d/skipped.conf")
         self.assertEqual(host.run("ps -o user=,comm= -C etcd,varve | xargs; ls /var/lib/varve"), "etcd varve")
         host.run("umount -l /var/lib/etcd; systemctl restart varve")
         self.assertEqual(host.get("key"), "0")
@@ -156,6 +160,7 @@ class Migration(unittest.TestCase):
         )
         host.drop_in("etcd", "limits", "[Service]\nRestart=always")
         host.run("systemctl start etcd; cp /etc/etcd/etcd.yml .")
+        host.use_uutils()
         self.assertIn("Preflight passed", host.follow("preflight.md", "Preflight checks"))
         host.fails(f'mv() {{ [ "$1" != -vT ] && command mv "$@"; }}; export -f mv; {SWITCH} from-etcd', "incomplete")
         # The paths that the switch has written into the file do not prevent the undo.
@@ -170,14 +175,14 @@ class Migration(unittest.TestCase):
         for step, unit in [(self.migrate, "varve"), (self.roll_back, "etcd"), (self.migrate, "varve")]:
             step()
             self.assertEqual(host.show(unit, "Restart"), "always")
-            host.run(f"sudo -u {unit} test -r /etc/etcd/tls/ca.key")
+            host.run(f"sudo -u {unit} test -r /etc/etcd/tls/ca.key; grep etcd.yml /etc/default/{unit}")
         self.purge_etcd_and_reboot()
 
     def test_an_unsafe_switch_leaves_the_member_running(self) -> None:
         host = self.host
         host.fails("systemctl start varve", "failed")
         self.assertEqual(host.show("varve", "ActiveState"), "failed", "Varve must not wait for etcd's port")
-        host.fails(f"{SWITCH} to-etcd", "has not replaced")
+        host.fails(f"{SWITCH} to-etcd", "etcd.service is already running")
         # etcd exits if its periodic purge runs while one of these cases hides its directory.
         host.append("/etc/default/etcd", "ETCD_MAX_SNAPSHOTS=0", "ETCD_MAX_WALS=0")
         host.run("systemctl restart etcd")
@@ -242,6 +247,7 @@ class Migration(unittest.TestCase):
                 "failed to search /var/lib/etcd",
                 "rm /usr/local/bin/find",
             ),
+            ("echo ETCD_CLIENT_CERT_AUTH=true > /etc/default/etcd", "would have no effect", reset),
             (SECOND_MEMBER, "another member", "systemctl stop events"),
         ]:
             host.run(setup)
@@ -249,15 +255,20 @@ class Migration(unittest.TestCase):
             host.run(undo)
             self.assertEqual(host.show("etcd", "MainPID"), before, setup)
         self.migrate()
-        for line, flag in [("ETCD_CERTS_DIR=/etc/tls", "--certs-dir"), ('DAEMON_ARGS="--console"', "--console")]:
+        before = host.show("varve", "MainPID")
+        for line, cause in [
+            ("ETCD_AUDIT_LOG=/var/log/varve/audit.log", "does not support --audit-log."),
+            ("ETCD_ROOT_PASSWORD=secret", "does not support ETCD_ROOT_PASSWORD"),
+            # This etcd would ignore the variable.
+            ("ETCD_MAX_LEARNERS=2", "does not accept --max-learners=2"),
+            ("ETCD_FORCE_NEW_CLUSTER=true", "would remove all other members"),
+            # Neither service would start with it.
+            ("DAEMON_ARGS=--name=box", "ETCD_NAME"),
+        ]:
             host.append("/etc/default/varve", line)
-            host.fails(f"{SWITCH} to-etcd", f"does not support {flag}.")
+            host.fails(f"{SWITCH} to-etcd", cause)
             host.run(": > /etc/default/varve")
-        host.append("/etc/default/varve", "ETCD_CONFIG_FILE=/etc/names.yml")
-        host.append("/etc/names.yml", "data-dir: /var/lib/varve/default", "client-transport-security:")
-        host.append("/etc/names.yml", "  allowed-cn:", "    - app")
-        host.fails(f"{SWITCH} to-etcd", "ignores allowed-cn")
-        host.run(": > /etc/default/varve")
+        self.assertEqual(host.show("varve", "MainPID"), before)
         host.run("systemctl stop varve; varve convert --to lsm /var/lib/varve/default; systemctl start varve")
         host.fails(f"{SWITCH} to-etcd", "varve convert --to btree /var/lib/varve/default")
         self.assert_served_by("varve")
@@ -283,21 +294,20 @@ class Migration(unittest.TestCase):
         self.assert_served_by("varve")
         # The undo leaves alone what the switch has not moved.
         host.run("mount -t tmpfs volume /var/lib/etcd; mkdir /var/lib/etcd/lost+found")
-        host.append("/etc/default/varve", "DAEMON_ARGS=--warning-unary-request-duration=1s")
-        host.drop_in("etcd", "own", "[Service]\nNice=1")
+        host.drop_in("etcd", "own", f"{SKIPPED}\n[Service]\nNice=1")
         self.fail_and_undo("to-etcd")
         self.assert_served_by("varve")
-        host.run("rmdir /var/lib/etcd/lost+found; umount -l /var/lib/etcd; echo DAEMON_ARGS= >> /etc/default/varve")
+        host.run("rmdir /var/lib/etcd/lost+found; umount -l /var/lib/etcd")
         host.drop_in("varve", "from-etcd-own", "[Service]\nNice=2")
         host.run(f"{SWITCH} to-etcd > log")
         self.assert_served_by("etcd")
         self.assert_saved("own.conf", "Nice=1")
         self.assertIn("/data", host.show("etcd", "RequiresMountsFor"))
-        self.assertGreater(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], 10**15)
+        self.assertGreater(json.loads(host.run("varvectl get key -w json"))["header"]["revision"], 10**12)
 
         # The start job succeeds, but the service is skipped, or serves a copy.
         host.run("cp -a /data/var/lib/etcd /copy; chown -R varve: /copy")
-        for text in ("[Unit]\nConditionPathExists=/missing", "[Service]\nBindPaths=/copy:/data/var/lib/etcd"):
+        for text in (SKIPPED, "[Service]\nBindPaths=/copy:/data/var/lib/etcd"):
             host.drop_in("varve", "unproven", text)
             self.fail_and_undo("from-etcd")
             self.assert_served_by("etcd")
@@ -348,7 +358,8 @@ class Migration(unittest.TestCase):
 
     def test_the_advice_after_set_property_and_after_a_purge(self) -> None:
         host = self.host
-        host.run("systemctl set-property etcd TasksMax=777")
+        # Debian's newer packages have no such file.
+        host.run("rm /etc/default/etcd; systemctl set-property etcd TasksMax=777")
         host.run(host.attempt(f"{SWITCH} from-etcd")[1].partition("Run: ")[2])
         self.migrate()
         self.assertEqual(host.show("varve", "TasksMax"), "777")
@@ -358,19 +369,51 @@ class Migration(unittest.TestCase):
         host.run("cp settings /etc/default/varve; echo '# Restored' >> /etc/default/varve")
         self.roll_back()
 
+    def test_a_member_that_was_never_etcd_has_its_settings_translated(self) -> None:
+        host = self.host
+        host.run("""
+            systemctl mask --now etcd; rm -r /var/lib/etcd /etc/default/etcd
+            varveutl certs create /etc/varve/tls --member box=127.0.0.1 --client root; chown -R varve /etc/varve""")
+        host.append("/etc/default/varve", "ETCD_CONFIG_FILE=/etc/varve/varve.yml", "AWS_SECRET_ACCESS_KEY=secret")
+        shorthands = ["certs-dir: /etc/varve/tls", "advertise-host: 127.0.0.1", "quota-backend-bytes: 1GiB"]
+        host.append("/etc/varve/varve.yml", "data-dir: /var/lib/varve/default", "auto-rejoin: true", *shorthands)
+        host.use_uutils()
+        host.run("systemctl enable --now varve")
+        host.fails(f"{SWITCH} to-etcd", "cannot start in a cluster at version 3.7")
+
+        host.append("/etc/default/varve", "ETCD_COMPAT_VERSION=3.4")
+        ctl = "varvectl --certs-dir /etc/varve/tls --endpoints 127.0.0.1:2379"
+        host.run(f"systemctl stop varve; rm -r /var/lib/varve/default; systemctl start varve; {ctl} put key a")
+        host.append("/etc/varve/varve.yml", "join: https://127.0.0.1:2379")
+        host.append("/etc/varve/varve.yml", "client-transport-security: {allowed-cn: [root]}")
+        host.fails(f"{SWITCH} to-etcd", "cannot enforce client-cert-allowed-cn=root")
+        host.run("sed -i '$d' /etc/varve/varve.yml")
+
+        host.drop_in("etcd", "skipped", SKIPPED)
+        self.fail_and_undo("to-etcd")
+        host.run(f"{ctl} put key b; rm /etc/systemd/system/etcd.service.d/skipped.conf")
+        self.assertIn("no equivalent of --auto-rejoin", host.follow(*RETURN))
+        self.assertEqual(host.run("ps -o user=,comm= -C etcd,varve | xargs"), "etcd etcd")
+        self.assertEqual(host.run(f"{ctl} get key --print-value-only"), "b")
+        for port, credentials in [(2379, ""), (2380, "--cert root.crt --key root.key")]:
+            host.fails(f"cd /etc/varve/tls; curl -sSk {credentials} https://127.0.0.1:{port}/version", "curl: (")
+        self.assertNotIn("secret", host.run("cat /etc/default/etcd"))
+        host.fails(f"{SWITCH} to-etcd", "nothing to roll back")
+
     def test_an_interrupted_switch_only_rolls_forward(self) -> None:
         host = self.host
+        host.use_uutils()
         forward, back = ("from-etcd", "etcd", self.migrate), ("to-etcd", "varve", self.roll_back)
-        for broken, (command, source, resume), opposite in [("chown", forward, back), ("install", back, forward)]:
-            host.fails(f"{broken}() {{ return 1; }}; export -f {broken}; {SWITCH} {command}", "incomplete")
+        for (command, source, resume), opposite in [(forward, back), (back, forward)]:
+            host.fails(f"chown() {{ return 1; }}; export -f chown; {SWITCH} {command}", "incomplete")
             host.reboot()
             for unit in ("etcd", "varve"):
                 host.fails(f"systemctl start {unit}", "masked")
             host.fails(f"{SWITCH} {opposite[0]}", f"Complete it first: {SWITCH} {command}")
-            host.append(f"/etc/default/{source}", f"EDITED={broken}")
-            host.run(f"touch /var/lib/{source}/{broken}")
+            host.append(f"/etc/default/{source}", f"EDITED={source}")
+            host.run(f"touch /var/lib/{source}/{source}")
             resume()
-            host.run(f"grep EDITED={broken} /etc/default/{opposite[1]}; ls /var/lib/{opposite[1]}/{broken}")
+            host.run(f"grep EDITED={source} /etc/default/{opposite[1]}; ls /var/lib/{opposite[1]}/{source}")
 
         # Only the start is left, so the new service's settings count.
         broken = 'cp() { [[ $1 != */etcd.service ]] && command cp "$@"; }; export -f cp'

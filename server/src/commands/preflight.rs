@@ -2,6 +2,7 @@
 use std::ffi::OsString;
 use std::io::{self, Write as _};
 use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Parser, ValueEnum};
@@ -48,6 +49,12 @@ pub(super) struct Args {
     #[arg(long, value_name = "UNIT", num_args = 0..=1, require_equals = true, default_missing_value = "varve",
         conflicts_with = "etcd_flags")]
     service: Option<String>,
+    /// For varve-switch: check the settings against this etcd program
+    #[arg(long, value_name = "PROGRAM", hide = true, requires = "translate_to")]
+    translate_for: Option<PathBuf>,
+    /// For varve-switch: write the translated settings to this directory, if etcd needs any
+    #[arg(long, value_name = "DIR", hide = true, requires = "translate_for")]
+    translate_to: Option<PathBuf>,
     /// The member's etcd flags, or --config-file PATH
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     etcd_flags: Vec<String>,
@@ -138,7 +145,10 @@ fn own_flags_first(args: &[OsString]) -> Vec<OsString> {
             "--offline" | "-offline" | "--offline=true" => own.push(OsString::from("--offline")),
             "--offline=false" => {}
             "--help" | "-h" | "--service" => own.push(arg),
-            text if text.starts_with("--output=") || text.starts_with("--service=") => {
+            text if ["--output=", "--service=", "--translate-"]
+                .iter()
+                .any(|it| text.starts_with(it)) =>
+            {
                 own.push(arg);
             }
             text if text.starts_with("-output=") => own.push(OsString::from(format!("-{text}"))),
@@ -217,5 +227,18 @@ fn check(run: Run, args: &Args, report: &mut Report) {
     // Without --backend, a member uses the engine that it finds.
     config.engine = data::stored_engine(&config).or(config.engine);
     configuration::differences(&config, report.section("differences"));
-    rollback::report(&config, report.section("rollback"));
+    report.section("rollback");
+    if let (Some(etcd), Some(dir)) = (&args.translate_for, &args.translate_to) {
+        let member = rollback::translation::Member {
+            config: &config,
+            args: &args.etcd_flags,
+            warnings: &warnings,
+            stored: stored.as_ref(),
+        };
+        if let Err(error) = rollback::translation::write(&member, etcd, dir, report) {
+            report.error(error);
+        }
+    } else {
+        rollback::report(&config, report);
+    }
 }

@@ -12,6 +12,7 @@ use crate::golden;
 use crate::harness::{Member, Program, scratch};
 
 mod members;
+mod translation;
 
 fn command() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_varve"));

@@ -2,6 +2,7 @@
 use serde_json::{Value, json};
 use varve_settings::declare::Declaration;
 use varve_settings::flags::DECLARATIONS;
+use varve_settings::for_etcd::CommandLine;
 use varve_settings::is_removed;
 use varve_settings::syntax::{Kind, items};
 use varve_syntax::{parse_bool, parse_duration, parse_int, parse_uint, shell};
@@ -9,6 +10,8 @@ use varve_syntax::{parse_bool, parse_duration, parse_int, parse_uint, shell};
 use super::report::Report;
 use crate::config::{Config, Url};
 use crate::listen::http::command_line::redact;
+
+pub(super) mod translation;
 
 pub(super) fn report(config: &Config, report: &mut Report) {
     let Some(mut line) = config.etcd_command_line.clone() else {
@@ -18,18 +21,7 @@ pub(super) fn report(config: &Config, report: &mut Report) {
         let flags = line.own_flags.join(", --");
         report.note(format!("etcd has no equivalent of --{flags}"));
     }
-    // The defaults of these depend on where the settings came from.
-    let urls = config.advertise_client_urls.iter().map(Url::to_string);
-    let identity = [
-        ("advertise-client-urls", urls.collect::<Vec<_>>().join(",")),
-        ("name", config.name.clone()),
-        ("data-dir", config.data_dir.display().to_string()),
-    ];
-    for (name, value) in identity {
-        if line.get(name).is_none() {
-            line.set(name, &value);
-        }
-    }
+    add_identity(config, &mut line);
     for (name, value) in &line.flags {
         if let Some(limit) = limit_in_etcd(name, value) {
             report.warning(format!("--{name}: {limit}"));
@@ -55,23 +47,48 @@ pub(super) fn report(config: &Config, report: &mut Report) {
         return report_file(key, &words, report);
     }
     report.note(
-        "start etcd without ETCD_* variables or a configuration file; an older release rejects the flags that it lacks",
+        "start etcd without ETCD_* variables or a configuration file; an older release rejects the flags that it lacks. \
+         For Debian's etcd.service, run '/usr/lib/varve/varve-switch to-etcd' instead, which translates the settings",
     );
     let words: Vec<_> = words.iter().map(|word| quote(word)).collect();
     report.note(format!("equivalent etcd flags: {}", words.join(" ")));
 }
 
-/// Prints the settings as a configuration file in JSON, because `only_key` has no flag.
-fn report_file(only_key: &str, words: &[String], report: &mut Report) {
-    let mut file = json!({});
+/// Adds the settings whose defaults depend on where the settings came from.
+fn add_identity(config: &Config, line: &mut CommandLine) {
+    let urls = config.advertise_client_urls.iter().map(Url::to_string);
+    let identity = [
+        ("advertise-client-urls", urls.collect::<Vec<_>>().join(",")),
+        ("name", config.name.clone()),
+        ("data-dir", config.data_dir.display().to_string()),
+    ];
+    for (name, value) in identity {
+        if line.get(name).is_none() {
+            line.set(name, &value);
+        }
+    }
+}
+
+/// The flags as a configuration file, and those that have no key.
+fn to_file(words: &[String]) -> (Value, Vec<&str>) {
+    let (mut file, mut beside) = (json!({}), Vec::new());
     for word in words {
         match declared(word) {
             Some((setting, Some(key), value)) => {
                 *key.split('.').fold(&mut file, |block, key| &mut block[key]) =
                     typed(setting.kind, value);
             }
-            _ => report.note(format!("pass {} beside the file", quote(word))),
+            _ => beside.push(word.as_str()),
         }
+    }
+    (file, beside)
+}
+
+/// Prints the settings as a configuration file in JSON, because `only_key` has no flag.
+fn report_file(only_key: &str, words: &[String], report: &mut Report) {
+    let (mut file, beside) = to_file(words);
+    for word in beside {
+        report.note(format!("pass {} beside the file", quote(word)));
     }
     // etcd 3.4 and 3.5 expect a boolean here, and later releases ignore the key.
     file["enable-v2"] = json!("this file needs etcd 3.6 or later");
