@@ -1,27 +1,30 @@
-//! Three disasters in a row, each recovered with the commands that `varve recover` prints. See `README.md`.
+//! Three disasters in a row, each followed by `varve recover`, a restore or a forced start. See `README.md`.
 
 mod archive;
 mod checks;
 mod cluster;
 mod contents;
 mod ledger;
-mod old_commands;
+mod membership;
 mod operator;
 mod plan;
+mod restore;
 mod stage;
 
 use std::fmt;
 use std::path::Path;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use serde::{Deserialize, Serialize};
 
-use self::checks::Watches;
-use self::cluster::{Cluster, MEMBERS};
+use self::checks::{Recovery, Watches};
+use self::cluster::{Cluster, MEMBERS, others};
 use self::ledger::Ledger;
 use self::operator::{Operator, Tally};
 pub(crate) use self::plan::Plan;
-use self::plan::{Disaster, Fate};
+use self::plan::{Bug, Disaster, Fate, Method};
+use self::stage::Backup;
+use crate::api::number;
 use crate::files;
 use crate::programs::Server;
 
@@ -30,11 +33,13 @@ use crate::programs::Server;
 enum Check {
     /// The result is a prefix of the ledger, plus requests with unknown outcomes, and equals what the plan said.
     Prefix,
-    /// No restore or promotion of a source recovers more acknowledged changes.
+    /// The result has every change that one of its sources certainly had.
     MostData,
-    /// No revision repeats, and a watch that spans the disaster gets every later write or is canceled.
+    /// The plan lists the members that the cluster had last.
+    Voters,
+    /// No revision repeats, falls or reaches 10^14. A watch that spans the disaster gets every later write or is canceled.
     Revisions,
-    /// At most one cluster acknowledges writes.
+    /// At most one cluster acknowledges writes, and only a forced start keeps a cluster ID.
     OneCluster,
     /// The archive verifies without `--timeline`.
     Archive,
@@ -85,32 +90,79 @@ pub(crate) fn run(plan: &Plan, server: &Server, dir: &Path) -> Result<Outcome> {
 
 fn run_plan(plan: &Plan, mut cluster: Cluster) -> Result<Tally> {
     MEMBERS.into_iter().try_for_each(|at| cluster.start(at))?;
-    cluster.await_service(&MEMBERS)?;
+    let mut ids = vec![number(&cluster.await_service(&MEMBERS)?[0]["cluster_id"])];
     let mut ledger = Ledger::create(cluster.api(0), plan.seed)?;
-    let mut tally = Tally::default();
-    for (number, disaster) in (1..).zip(&plan.disasters) {
-        println!("Disaster {number}: {disaster:?}");
+    let (mut tally, mut backups) = (Tally::default(), Vec::new());
+    for disaster in &plan.disasters {
+        println!("Disaster {}: {disaster:?}", backups.len());
+        for (at, change) in &disaster.changes {
+            membership::change(&mut cluster, *at, *change)?;
+        }
+        backups.push(stage::back_up(&cluster, &mut ledger, backups.len())?);
         let mut operator = Operator::new(plan.bug, disaster, &mut tally);
-        ledger = survive(&mut cluster, ledger, disaster, &mut operator)?;
+        ledger = survive(&mut cluster, ledger, (disaster, &backups), &mut operator)?;
+        let id = number(&cluster.await_service(&[0])?[0]["cluster_id"]);
+        Check::OneCluster.require(
+            disaster.method == Method::Force || !ids.contains(&id),
+            format!("an earlier cluster also had the ID {id:x}"),
+        )?;
+        ids.push(id);
     }
     Ok(tally)
 }
 
-/// Returns the ledger of the recovered cluster.
+/// The last of `backups` is this disaster's. Returns the ledger of the recovered cluster.
 fn survive(
     cluster: &mut Cluster,
     mut ledger: Ledger,
-    disaster: &Disaster,
+    (disaster, backups): (&Disaster, &[Backup]),
     operator: &mut Operator<'_>,
 ) -> Result<Ledger> {
-    let sources = stage::stage(cluster, &mut ledger, disaster)?;
-    let recovery = operator.recover(cluster, &sources)?;
+    let latest = backups.len() - 1;
+    let backup = backups.get(disaster.backup.unwrap_or(latest));
+    let backup = backup.context("the backup is from a later disaster")?;
+    let sources = stage::stage(cluster, &mut ledger, disaster, &backups[latest])?;
+    let recovery = match (disaster.method, disaster.backup) {
+        (Method::Recover, None) => operator.recover(cluster, &sources, &ledger)?,
+        (Method::Recover, Some(_)) => operator.rewind(cluster, backup)?,
+        _ => {
+            let bump = operator.bug.and_then(Bug::bump);
+            restore::rebuild(cluster, (&sources, backup), disaster, bump)?
+        }
+    };
     archive::make_readable(cluster)?;
+    start(cluster, disaster, &recovery, operator)?;
+    let served = cluster.await_service(&MEMBERS)?;
 
-    cluster.start_recovered(recovery.member)?;
-    for at in disaster.members(|fate| fate != Fate::Returning) {
-        if at != recovery.member {
-            operator.join(cluster, at)?;
+    let (is_lossy, mut next) = checks::result(cluster, &ledger, &recovery, &served)?;
+    operator.tally.lossy += u32::from(is_lossy);
+    let watches = Watches::open(cluster, &ledger, &next);
+    next.write(cluster.api(recovery.member), 3)?;
+    watches.check(&next)?;
+    archive::verify(cluster, &next)?;
+    Ok(next)
+}
+
+/// Starts all members of the new cluster.
+fn start(
+    cluster: &mut Cluster,
+    disaster: &Disaster,
+    recovery: &Recovery,
+    operator: &mut Operator<'_>,
+) -> Result<()> {
+    let (first, follows) = (recovery.member, disaster.method == Method::Recover);
+    if recovery.is_alone {
+        cluster.start(first)?;
+        cluster.await_member(first, "serve alone", |cluster| cluster.probe(first))?;
+        for at in MEMBERS {
+            membership::set_join(cluster, at)?;
+        }
+    } else if follows {
+        cluster.start_recovered(first)?;
+    }
+    for at in others(first) {
+        if follows && disaster.fates[at] != Fate::Returning {
+            operator.join(cluster, at, first)?;
         }
     }
     // A machine that returns starts its member before the operator gets to it.
@@ -119,21 +171,11 @@ fn survive(
     if !returning.is_empty() {
         checks::one_cluster(cluster)?;
         cluster.kill(&returning)?;
-        cluster.start_recovered(recovery.member)?;
-        returning
-            .into_iter()
-            .try_for_each(|at| operator.join(cluster, at))?;
+        cluster.start_recovered(first)?;
+        for at in returning {
+            operator.join(cluster, at, first)?;
+        }
         MEMBERS.into_iter().try_for_each(|at| cluster.start(at))?;
     }
-    let served = cluster.await_service(&MEMBERS)?;
-
-    let (kept, mut next) = checks::result(cluster, &ledger, &recovery, &served)?;
-    operator.tally.lossy += u32::from(kept < ledger.changes());
-    operator.tally.comparisons +=
-        old_commands::compare(cluster, &ledger, &sources, &recovery, kept)?;
-    let watches = Watches::open(cluster, &ledger, &next);
-    next.write(cluster.api(recovery.member), 3)?;
-    watches.check(&next)?;
-    archive::verify(cluster, &next)?;
-    Ok(next)
+    Ok(())
 }

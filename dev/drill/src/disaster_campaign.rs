@@ -40,8 +40,8 @@ fn try_plan(
     let seconds = began.elapsed().as_secs();
     match &outcome {
         Ok(it) => println!(
-            "{label}: passed in {seconds} s ({} applies killed, {} stops for a choice, {} recoveries with losses, {} comparisons)",
-            it.kills, it.choices, it.lossy, it.comparisons
+            "{label}: passed in {seconds} s ({} applies killed, {} stops for a choice, {} recoveries with losses)",
+            it.kills, it.choices, it.lossy
         ),
         Err(violation) => println!(
             "{label}: FAILED {violation}\nThe plan and the logs are in {}",

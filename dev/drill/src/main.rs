@@ -72,7 +72,7 @@ struct Options {
     /// Of the seeds, run only those that have planned maintenance instead of faults
     #[arg(long, conflicts_with_all = ["replay", "soak", "requests"])]
     maintenance: bool,
-    /// Instead of operator actions, run three disasters per seed, and recover from each with `varve recover`
+    /// Instead of operator actions, run three disasters per seed, each followed by a recovery, a restore or a forced start
     #[arg(long, conflicts_with_all = ["soak", "requests", "maintenance", "time_limit"])]
     disasters: bool,
     /// Number of plans to run concurrently

@@ -10,13 +10,41 @@ use serde_json::Value;
 use varve_testkit::try_wait_for;
 
 use super::Check;
-use super::cluster::{Cluster, DEADLINE, MEMBERS, NAMES};
-use super::ledger::{Ledger, State};
-use super::operator::Recovery;
+use super::cluster::{Cluster, DEADLINE, MEMBERS};
+use super::ledger::{Ledger, Position, State};
 use crate::api::number;
 
 /// Long enough for old members to elect a leader.
 const COEXISTENCE: Duration = Duration::from_secs(3);
+
+/// What the operator's commands have created.
+#[derive(Debug)]
+pub(super) struct Recovery {
+    /// A member that has the data.
+    pub(super) member: usize,
+    /// Whether the others have to add themselves.
+    pub(super) is_alone: bool,
+    pub(super) expected: Expected,
+    pub(super) printed: Option<Printed>,
+}
+
+#[derive(Debug)]
+pub(super) enum Expected {
+    /// This many of the ledger's changes, or more.
+    AtLeast(usize),
+    /// The state in a snapshot, which may be from an earlier cluster.
+    Backup(State),
+}
+
+/// What `varve recover` has printed.
+#[derive(Debug)]
+pub(super) struct Printed {
+    /// The end of the chosen data, unless that is a backup.
+    pub(super) end: Option<Position>,
+    pub(super) old_revision: u64,
+    pub(super) revision: u64,
+    pub(super) cluster_id: u64,
+}
 
 /// Writes to every member while old ones run beside the recovered one.
 pub(super) fn one_cluster(cluster: &Cluster) -> Result<()> {
@@ -38,27 +66,29 @@ pub(super) fn one_cluster(cluster: &Cluster) -> Result<()> {
     )
 }
 
-/// `served` has a response header from each member. Returns the number of recovered changes, and the new ledger.
+/// `served` has a response header from each member. Returns whether any change is lost, and the new ledger.
 pub(super) fn result(
     cluster: &Cluster,
     ledger: &Ledger,
     recovery: &Recovery,
     served: &[Value],
-) -> Result<(usize, Ledger)> {
-    let state = State::read(cluster.api(recovery.member))?;
+) -> Result<(bool, Ledger)> {
+    let (api, printed) = (cluster.api(recovery.member), recovery.printed.as_ref());
+    let state = State::read(api)?;
+    let identity = |header: &Value| (number(&header["cluster_id"]), number(&header["revision"]));
+    let (cluster_id, revision) = printed.map_or_else(
+        || identity(&served[recovery.member]),
+        |it| (it.cluster_id, it.revision),
+    );
     for (at, header) in served.iter().enumerate() {
-        let (name, id, revision) = (
-            NAMES[at],
-            number(&header["cluster_id"]),
-            number(&header["revision"]),
-        );
+        let (name, own) = (cluster.name(at), identity(header));
         Check::OneCluster.require(
-            id == recovery.cluster_id,
-            format!("{name} is in cluster {id:x}: {recovery:x?}"),
+            own.0 == cluster_id,
+            format!("{name} is in cluster {:x}, not {cluster_id:x}", own.0),
         )?;
         Check::Prefix.require(
-            revision == recovery.revision,
-            format!("{name} is at revision {revision}: {recovery:?}"),
+            own.1 == revision,
+            format!("{name} is at revision {}, not {revision}", own.1),
         )?;
         let own = State::read(cluster.api(at))?;
         Check::Prefix.require(
@@ -66,38 +96,56 @@ pub(super) fn result(
             format!("{name} has {own:?}, and not {state:?}"),
         )?;
     }
-    let explained = ledger.explain(&state);
+    let is_lossy = match &recovery.expected {
+        Expected::AtLeast(changes) => prefix(ledger, &state, *changes, printed)? < ledger.changes(),
+        Expected::Backup(saved) => {
+            Check::Prefix.require(
+                state == *saved,
+                format!("the cluster has {state:?}, and the backup {saved:?}"),
+            )?;
+            true
+        }
+    };
+    Ok((is_lossy, ledger.successor(api, state)?))
+}
+
+/// Returns the number of changes that `state` has.
+fn prefix(
+    ledger: &Ledger,
+    state: &State,
+    at_least: usize,
+    printed: Option<&Printed>,
+) -> Result<usize> {
+    let explained = ledger.explain(state);
     let (kept, unknown) = explained
         .ok_or_else(|| Check::Prefix.violated(format!("the cluster never had {state:?}")))?;
     println!(
         "recovered {kept} of {} changes, and {unknown} uncommitted puts",
         ledger.changes()
     );
-    // The entry of a change is after the position of the one before, and not after its own.
-    let is_too_few = ledger
-        .entries
-        .get(kept + 1)
-        .is_some_and(|next| next.position <= recovery.end);
-    let is_too_many = ledger.entries[..kept]
-        .last()
-        .is_some_and(|previous| recovery.end <= previous.position);
-    let last = &ledger.entries[kept];
-    Check::Prefix.require(
-        !is_too_few && !is_too_many && last.revision + unknown == recovery.old_revision,
-        format!(
-            "the result is {:?} at revision {}, plus {unknown} puts: {recovery:?}",
-            last.position, last.revision
-        ),
+    if let Some((printed, end)) = printed.and_then(|it| Some((it, it.end?))) {
+        // The entry of a change is after the position of the one before, and not after its own.
+        let is_too_few = ledger
+            .entries
+            .get(kept + 1)
+            .is_some_and(|next| next.position <= end);
+        let is_too_many = ledger.entries[..kept]
+            .last()
+            .is_some_and(|previous| end <= previous.position);
+        let last = &ledger.entries[kept];
+        Check::Prefix.require(
+            !is_too_few && !is_too_many && last.revision + unknown == printed.old_revision,
+            format!(
+                "the result is {:?} at revision {}, plus {unknown} puts: {printed:?}",
+                last.position, last.revision
+            ),
+        )?;
+    }
+    Check::MostData.require(
+        kept >= at_least,
+        format!("the result has {kept} changes, and a source had {at_least}"),
     )?;
-    let seen = ledger.last().revision;
-    Check::Revisions.require(
-        recovery.revision > seen,
-        format!(
-            "the cluster continues at revision {}, but clients have seen {seen}",
-            recovery.revision
-        ),
-    )?;
-    Ok((kept, ledger.successor(cluster.api(recovery.member), state)?))
+    Ok(kept)
 }
 
 /// Each receives the keys and revisions of the puts, and is disconnected once its watch has ended.

@@ -1,6 +1,6 @@
 //! Three members that run from the production checklist's configuration file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
@@ -14,19 +14,19 @@ use varve_testkit::{CLIENT_PORT, PEER_PORT, Process, try_wait_for};
 
 use super::{Check, Plan};
 use crate::advice::fatal_message;
-use crate::api::{Api, items, number};
+use crate::api::{Api, ROOT, items, number};
 use crate::disk::{Disk, mount_tmpfs};
 use crate::plan::Layout;
 use crate::programs::{Server, run};
 
 pub(super) const MEMBERS: [usize; 3] = [0, 1, 2];
-pub(super) const NAMES: [&str; 3] = ["a", "b", "c"];
 pub(super) const DEADLINE: Duration = Duration::from_secs(30);
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 const CHECKLIST: &str = include_str!("../../../../docs/guide/src/production.md");
 /// The drill's client has no TLS.
 const PLAIN_PORT: u16 = PEER_PORT + 1;
 
+/// A member's index is its place in the cluster, which a replacement takes over.
 #[derive(Debug)]
 pub(super) struct Cluster {
     pub(super) server: Server,
@@ -38,18 +38,45 @@ pub(super) struct Cluster {
     pub(super) archive: Option<PathBuf>,
     pub(super) archive_key: PathBuf,
     pub(super) members: Vec<Member>,
+    /// The read-only volume with the configuration files.
+    etc: Disk,
+    /// The names and addresses that no member has had.
+    unused: Vec<(String, Ipv4Addr)>,
 }
 
 #[derive(Debug)]
 pub(super) struct Member {
+    pub(super) name: String,
+    host: Ipv4Addr,
     pub(super) disk: Disk,
     pub(super) config: PathBuf,
     pub(super) api: Arc<Api>,
+    /// The changes to the checklist's file, other than the name and the address. An empty value removes a key.
+    pub(super) settings: BTreeMap<&'static str, String>,
     process: Option<Process>,
 }
 
-fn host(at: usize) -> Ipv4Addr {
-    Ipv4Addr::new(127, 0, 0, [11, 12, 13][at])
+impl Member {
+    pub(super) fn peer_url(&self) -> String {
+        format!("https://{}:{PEER_PORT}", self.host)
+    }
+
+    pub(super) fn client_url(&self) -> String {
+        format!("https://{}:{CLIENT_PORT}", self.host)
+    }
+
+    /// Its entry in `--initial-cluster`.
+    pub(super) fn entry(&self) -> String {
+        format!("{}={}", self.name, self.peer_url())
+    }
+}
+
+pub(super) fn others(at: usize) -> Vec<usize> {
+    MEMBERS.into_iter().filter(|other| *other != at).collect()
+}
+
+fn api_at(host: Ipv4Addr) -> Arc<Api> {
+    Arc::new(Api::new((host, PLAIN_PORT).into()))
 }
 
 /// The checklist's file, with `settings` in place of its own values or after them.
@@ -81,36 +108,34 @@ impl Cluster {
         let disk = |name: &str, layout| {
             Disk::create(mounts.join(name), layout, false, Some(&layers.join(name)))
         };
-        let mut etc = Disk::create(mounts.join("etc"), Layout::Plain, false, None)?;
+        let etc = Disk::create(mounts.join("etc"), Layout::Plain, false, None)?;
         let scratch = disk("scratch", Layout::Plain)?.root;
         let (tls, archive_key) = (etc.root.join("tls"), etc.root.join("archive.key"));
-        // Connections between loopback addresses come from 127.0.0.1, which peers look for in the certificate.
-        let hosts = MEMBERS.map(|at| format!("--member={}={},127.0.0.1", NAMES[at], host(at)));
+        let changes: usize = plan.disasters.iter().map(|it| it.changes.len()).sum();
+        let machines = ('a'..='z').zip(11..).take(MEMBERS.len() + changes);
+        let mut unused: Vec<_> = machines
+            .map(|(name, last)| (name.to_string(), Ipv4Addr::new(127, 0, 0, last)))
+            .collect();
+        // A member can move to any address. Connections between loopback addresses come from 127.0.0.1.
+        let hosts: Vec<_> = unused.iter().map(|(_, host)| host.to_string()).collect();
+        let certificate =
+            |(name, _): &(String, _)| format!("--member={name}={},127.0.0.1", hosts.join(","));
         run(Command::new(server.utl())
-            .args(["certs", "create"])
+            .args(["certs", "create", "--client", ROOT])
             .arg(&tls)
-            .args(hosts))?;
+            .args(unused.iter().map(certificate)))?;
         run(Command::new(server.utl())
             .args(["archive", "keygen"])
             .arg(&archive_key))?;
         let archive = scratch.join("archive");
         fs::create_dir(&archive)?;
 
-        let peers = MEMBERS.map(|at| format!("{}=https://{}:{PEER_PORT}", NAMES[at], host(at)));
         let text = |path: &Path| path.display().to_string();
         let only_if = |is_set: bool, value: String| if is_set { value } else { String::new() };
         let mut members = Vec::new();
-        for at in MEMBERS {
-            let (name, host) = (NAMES[at], host(at));
-            let (disk, config) = (
-                disk(name, plan.layouts[at])?,
-                etc.root.join(format!("{name}.yml")),
-            );
-            let listen = format!("https://{host}:{CLIENT_PORT},http://{host}:{PLAIN_PORT}");
+        for (at, (name, host)) in unused.drain(..MEMBERS.len()).enumerate() {
+            let disk = disk(&format!("disk-{at}"), plan.layouts[at])?;
             let settings = [
-                ("name", name.to_owned()),
-                ("advertise-host", format!("{host}:{CLIENT_PORT}")),
-                ("initial-cluster", peers.join(",")),
                 ("data-dir", text(&disk.data)),
                 ("certs-dir", text(&tls)),
                 (
@@ -123,24 +148,25 @@ impl Cluster {
                 ),
                 ("wal-dir", only_if(disk.has_separate_wal(), text(&disk.wal))),
                 ("backend", only_if(plan.lsm[at], "lsm".into())),
-                ("listen-client-urls", listen),
                 // The archive can share its disk with the members, and leaves room for their quota.
                 ("quota-backend-bytes", "1073741824".into()),
                 // These only make a run faster.
                 ("archive-lag", only_if(plan.has_archive, "300ms".into())),
                 ("election-timeout", "500".into()),
                 ("bcrypt-cost", "4".into()),
+                ("strict-reconfig-check", "false".into()),
             ];
-            fs::write(&config, config_file(settings.into())?)?;
             members.push(Member {
+                name,
+                host,
                 disk,
-                config,
-                api: Arc::new(Api::new((host, PLAIN_PORT).into())),
+                config: etc.root.join(format!("member-{at}.yml")),
+                api: api_at(host),
+                settings: settings.into(),
                 process: None,
             });
         }
-        etc.make_read_only()?;
-        Ok(Self {
+        let mut cluster = Self {
             server: server.clone(),
             logs: logs.to_owned(),
             scratch,
@@ -148,7 +174,55 @@ impl Cluster {
             archive: plan.has_archive.then_some(archive),
             archive_key,
             members,
-        })
+            etc,
+            unused,
+        };
+        for at in MEMBERS {
+            cluster.configure(at, [("initial-cluster", cluster.voters())])?;
+        }
+        Ok(cluster)
+    }
+
+    /// Changes a member's configuration file.
+    pub(super) fn configure(
+        &mut self,
+        at: usize,
+        changes: impl IntoIterator<Item = (&'static str, String)>,
+    ) -> Result<()> {
+        let member = &mut self.members[at];
+        member.settings.extend(changes);
+        let (mut settings, host) = (member.settings.clone(), member.host);
+        settings.extend([
+            ("name", member.name.clone()),
+            ("advertise-host", format!("{host}:{CLIENT_PORT}")),
+            (
+                "listen-client-urls",
+                format!("{},http://{host}:{PLAIN_PORT}", member.client_url()),
+            ),
+        ]);
+        self.etc.clear_faults()?;
+        fs::write(&member.config, config_file(settings)?)?;
+        self.etc.make_read_only()
+    }
+
+    /// Gives a member an address that none has had, from its next start on. Also returns an unused name.
+    pub(super) fn readdress(&mut self, at: usize) -> Result<String> {
+        let (name, host) = self.unused.remove(0);
+        let member = &mut self.members[at];
+        (member.host, member.api) = (host, api_at(host));
+        self.configure(at, [])?;
+        Ok(name)
+    }
+
+    /// The current members, in the syntax of `--initial-cluster`.
+    pub(super) fn voters(&self) -> String {
+        let mut entries: Vec<_> = self.members.iter().map(Member::entry).collect();
+        entries.sort();
+        entries.join(",")
+    }
+
+    pub(super) fn name(&self, at: usize) -> &str {
+        &self.members[at].name
     }
 
     pub(super) fn api(&self, at: usize) -> &Api {
@@ -158,10 +232,10 @@ impl Cluster {
     /// Does nothing if the member is running.
     pub(super) fn start(&mut self, at: usize) -> Result<()> {
         if self.exit(at)?.is_some() {
-            println!("starting {}", NAMES[at]);
+            println!("starting {}", self.name(at));
             let (member, mut command) = (&mut self.members[at], Command::new(&self.server.path));
             command.arg("--config-file").arg(&member.config);
-            let log = self.logs.join(format!("{}.log", NAMES[at]));
+            let log = self.logs.join(format!("{}.log", member.name));
             member.process = Some(Process::spawn(&mut command, log)?);
         }
         Ok(())
@@ -170,7 +244,7 @@ impl Cluster {
     pub(super) fn kill(&mut self, members: &[usize]) -> Result<()> {
         for at in members {
             if let Some(mut process) = self.members[*at].process.take() {
-                println!("killing {}", NAMES[*at]);
+                println!("killing {}", self.name(*at));
                 process.kill()?;
             }
         }
@@ -216,21 +290,28 @@ impl Cluster {
             }
         });
         let failure =
-            || Check::Procedure.violated(format!("{} does not {what}: {cause}", NAMES[at]));
+            || Check::Procedure.violated(format!("{} does not {what}: {cause}", self.name(at)));
         result.flatten().ok_or_else(failure)
     }
 
-    /// Waits until each of `members` acknowledges a write in a cluster of three voters. Returns the headers.
+    pub(super) fn list_members(&self, via: usize) -> Result<Vec<Value>> {
+        let list = self
+            .api(via)
+            .call("cluster/member/list", &json!({}), PROBE_TIMEOUT)?;
+        Ok(items(&list["members"]).to_vec())
+    }
+
+    /// Waits until each of `members` acknowledges a write, and has the current members as its voters. Returns the headers.
     pub(super) fn await_service(&mut self, members: &[usize]) -> Result<Vec<Value>> {
         let serves = |cluster: &Self, at| {
-            let header = cluster.probe(at)?;
-            let list = cluster
-                .api(at)
-                .call("cluster/member/list", &json!({}), PROBE_TIMEOUT)?;
-            let voters = items(&list["members"])
-                .iter()
-                .filter(|it| it["isLearner"] != true);
-            ensure!(voters.count() == MEMBERS.len(), "its members are {list}");
+            let (header, list) = (cluster.probe(at)?, cluster.list_members(at)?);
+            let voters = list.iter().filter(|it| it["isLearner"] != true);
+            let urls = voters.filter_map(|it| Some(it["peerURLs"][0].as_str()?.to_owned()));
+            let expected: BTreeSet<_> = cluster.members.iter().map(Member::peer_url).collect();
+            ensure!(
+                list.len() == MEMBERS.len() && expected == urls.collect::<BTreeSet<_>>(),
+                "its members are {list:?}"
+            );
             Ok(header)
         };
         let wait = |at: &usize| self.await_member(*at, "serve", |cluster| serves(cluster, *at));

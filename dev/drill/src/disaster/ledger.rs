@@ -10,12 +10,16 @@ use base64::prelude::BASE64_STANDARD;
 use fastrand::Rng;
 use serde_json::{Value, json};
 
+use super::Check;
 use super::cluster::DEADLINE;
 use crate::api::{Api, PASSWORD, ROOT, items, number};
 
 /// Long enough for a leader to append a request to its WAL.
 const UNCOMMITTED_TIMEOUT: Duration = Duration::from_millis(300);
 const UNCOMMITTED_PREFIX: &str = "uncommitted/";
+
+/// Lua prints 14 digits.
+const REVISION_LIMIT: u64 = 10_u64.pow(14);
 
 /// A term and an index.
 pub(super) type Position = (u64, u64);
@@ -76,9 +80,14 @@ impl Entry {
     fn at_end(api: &Api, state: State) -> Result<Self> {
         let status = call(api, "maintenance/status", json!({}))?;
         let index = number(&status["raftIndex"]).max(number(&status["raftAppliedIndex"]));
+        let revision = number(&status["header"]["revision"]);
+        Check::Revisions.require(
+            revision < REVISION_LIMIT,
+            format!("revision {revision} has over 14 digits"),
+        )?;
         Ok(Self {
             state,
-            revision: number(&status["header"]["revision"]),
+            revision,
             position: (number(&status["raftTerm"]), index),
         })
     }
@@ -105,10 +114,23 @@ impl Ledger {
         })
     }
 
-    /// The ledger of the recovered cluster, which has `state`.
+    /// The ledger of the recovered cluster, which has `state`. Revisions rise from each ledger to the next, so this one's
+    /// last is the highest that any client has seen.
     pub(super) fn successor(&self, api: &Api, state: State) -> Result<Self> {
+        let (first, seen) = (Entry::at_end(api, state)?, self.last().revision);
+        Check::Revisions.require(
+            first.revision > seen,
+            format!(
+                "the cluster continues at revision {}, but clients have seen {seen}",
+                first.revision
+            ),
+        )?;
+        Check::Revisions.require(
+            !api.serves_revision(seen, DEADLINE),
+            format!("the new cluster serves revision {seen} of the old one"),
+        )?;
         Ok(Self {
-            entries: vec![Entry::at_end(api, state)?],
+            entries: vec![first],
             unknown: BTreeSet::new(),
             counter: self.counter,
             rng: self.rng.clone(),
@@ -128,7 +150,7 @@ impl Ledger {
         for left in (0..count).rev() {
             let kind = if left == 0 { 0 } else { self.rng.u8(..8) };
             let state = self.change(api, kind)?;
-            self.entries.push(Entry::at_end(api, state)?);
+            self.append(Entry::at_end(api, state)?)?;
             let Entry {
                 revision, position, ..
             } = self.last();
@@ -137,6 +159,21 @@ impl Ledger {
                 self.changes()
             );
         }
+        Ok(())
+    }
+
+    /// A change to the keys takes the next revision, and any other change takes none.
+    fn append(&mut self, entry: Entry) -> Result<()> {
+        let (last, keys) = (self.last(), &entry.state.keys);
+        let expected = last.revision + u64::from(*keys != last.state.keys);
+        let mut puts = keys
+            .iter()
+            .filter(|(key, it)| last.state.keys.get(*key) != Some(it));
+        Check::Revisions.require(
+            entry.revision == expected && puts.all(|(_, (_, revision))| *revision == expected),
+            format!("{entry:?} follows revision {}", last.revision),
+        )?;
+        self.entries.push(entry);
         Ok(())
     }
 

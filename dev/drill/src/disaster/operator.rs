@@ -1,5 +1,6 @@
 //! Follows the runbook: prints plans, and runs the commands that they end with.
 
+use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
@@ -9,13 +10,14 @@ use anyhow::{Context, Result, ensure};
 use serde::{Deserialize, Serialize};
 use varve_testkit::{Process, Signal};
 
-use super::cluster::{Cluster, DEADLINE, NAMES};
+use super::checks::{Expected, Printed, Recovery};
+use super::cluster::{Cluster, DEADLINE};
 use super::contents::Contents;
-use super::ledger::Position;
+use super::ledger::{Ledger, Position};
 use super::plan::{ArchiveFate, Bug, Disaster, Fate, FileOperation};
-use super::stage::Sources;
+use super::stage::{Backup, Sources};
 use super::{Check, archive};
-use crate::programs::{number_after, run};
+use crate::programs::number_after;
 
 /// How often a run has reached the cases that depend on more than its plan.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -26,27 +28,13 @@ pub(crate) struct Tally {
     pub(crate) choices: u32,
     /// Recoveries that lack acknowledged changes.
     pub(crate) lossy: u32,
-    /// Results of the older commands that those were compared with.
-    pub(crate) comparisons: u32,
 }
 
 #[derive(Debug)]
 pub(super) struct Operator<'a> {
-    bug: Option<Bug>,
+    pub(super) bug: Option<Bug>,
     disaster: &'a Disaster,
     pub(super) tally: &'a mut Tally,
-}
-
-/// What the commands have printed.
-#[derive(Debug)]
-pub(super) struct Recovery {
-    pub(super) member: usize,
-    pub(super) end: Position,
-    pub(super) old_revision: u64,
-    pub(super) revision: u64,
-    pub(super) cluster_id: u64,
-    /// The sources that the command let the operator leave out, as paths in [`Sources`].
-    pub(super) left_out: Vec<PathBuf>,
 }
 
 fn next_command(output: &str) -> Option<Vec<String>> {
@@ -57,6 +45,15 @@ fn next_command(output: &str) -> Option<Vec<String>> {
 fn planned_end(plan: &str) -> Option<Position> {
     let line = plan.lines().find(|line| line.starts_with("  Use "))?;
     number_after(line, "(term ", 10).zip(number_after(line, ", index ", 10))
+}
+
+/// Whether a plan's voters are those in `expected`.
+fn has_voters(plan: &str, expected: &str) -> bool {
+    let listed = plan.split_once("new cluster with the voters ");
+    let listed = listed.and_then(|(_, rest)| rest.split_once(", with "));
+    listed.is_some_and(|(list, _)| {
+        list.split(',').collect::<BTreeSet<_>>() == expected.split(',').collect::<BTreeSet<_>>()
+    })
 }
 
 /// The sources after `--use` in the first option that a stop offers.
@@ -124,55 +121,111 @@ impl<'a> Operator<'a> {
     }
 
     /// Prints a plan on each member that has data, and applies the one with the highest term, then index.
-    pub(super) fn recover(&mut self, cluster: &Cluster, sources: &Sources) -> Result<Recovery> {
+    pub(super) fn recover(
+        &mut self,
+        cluster: &Cluster,
+        sources: &Sources,
+        ledger: &Ledger,
+    ) -> Result<Recovery> {
         let before = Contents::of_all(cluster);
         let (mut plans, mut left_out) = (Vec::new(), Vec::new());
-        for at in self.machines(cluster, sources)? {
+        for at in self.machines(sources) {
             if let Some(plan) = self.plan(cluster, sources, at, &mut left_out)? {
                 let end = planned_end(&plan).with_context(|| format!("no position in {plan}"))?;
                 plans.push((end, at, plan));
             }
         }
-        before.require_unchanged(cluster, None)?;
         let none = || Check::Procedure.violated("no member finds usable data");
         let (end, member, plan) = plans.into_iter().max().ok_or_else(none)?;
-        let output = self.apply(cluster, &plan, &self.disaster.kills)?;
+        let is_alone = self.disaster.is_alone;
+        let printed = self.carry_out(cluster, &before, (member, is_alone), &plan)?;
+        Ok(Recovery {
+            member,
+            is_alone,
+            expected: Expected::AtLeast(sources.certain_changes(self.disaster, ledger, &left_out)),
+            printed: Some(Printed {
+                end: Some(end),
+                ..printed
+            }),
+        })
+    }
+
+    /// Returns to the snapshot of an earlier cluster, with `--use`.
+    pub(super) fn rewind(&mut self, cluster: &Cluster, backup: &Backup) -> Result<Recovery> {
+        let before = Contents::of_all(cluster);
+        let intact = self.disaster.members(|fate| fate == Fate::Intact);
+        let (member, mut is_alone) = (intact.first().map_or(0, |at| *at), self.disaster.is_alone);
+        let mut args = self.flags();
+        args.push(format!("--use={}", text(&backup.source.path)));
+        let (mut status, mut plan) = print_plan(cluster, member, &args)?;
+        // Only the snapshot's members may be known, and some of those no longer exist.
+        if intact.is_empty() && !is_alone && !has_voters(&plan, &cluster.voters()) {
+            Check::Procedure.require(plan.contains("--alone"), format!("no way out in {plan}"))?;
+            self.tally.choices += 1;
+            is_alone = true;
+            args.push("--alone".to_owned());
+            (status, plan) = print_plan(cluster, member, &args)?;
+        }
+        Check::Procedure.require(status.success(), format!("there is no plan: {plan}"))?;
+        Ok(Recovery {
+            member,
+            is_alone,
+            expected: Expected::Backup(backup.state.clone()),
+            printed: Some(self.carry_out(cluster, &before, (member, is_alone), &plan)?),
+        })
+    }
+
+    /// Checks and applies a plan. `before` has the files from before any plan was printed.
+    fn carry_out(
+        &mut self,
+        cluster: &Cluster,
+        before: &Contents,
+        (member, is_alone): (usize, bool),
+        plan: &str,
+    ) -> Result<Printed> {
+        before.require_unchanged(cluster, None)?;
+        let voters = if is_alone {
+            cluster.members[member].entry()
+        } else {
+            cluster.voters()
+        };
+        Check::Voters.require(
+            has_voters(plan, &voters),
+            format!("the voters must be {voters}: {plan}"),
+        )?;
+        let output = self.apply(cluster, plan, &self.disaster.kills)?;
         before.require_unchanged(cluster, Some(member))?;
         let number = |label, radix| {
             number_after(&output, label, radix)
                 .ok_or_else(|| Check::Procedure.violated(format!("no result in {output}")))
         };
-        Ok(Recovery {
-            member,
-            end,
+        Ok(Printed {
+            end: None,
             old_revision: number("Recovered revision ", 10)?,
             revision: number("continues at revision ", 10)?,
             cluster_id: number(" as cluster ", 16)?,
-            left_out,
         })
     }
 
+    /// The flags that do not depend on the sources.
+    fn flags(&self) -> Vec<String> {
+        let bump = self.bug.and_then(Bug::bump);
+        let mut flags = Vec::from_iter(bump.map(|count| format!("--bump-revision={count}")));
+        flags.extend(self.disaster.is_alone.then(|| "--alone".to_owned()));
+        flags
+    }
+
     /// The members on which to print a plan.
-    fn machines(&self, cluster: &Cluster, sources: &Sources) -> Result<Vec<usize>> {
-        if self.bug == Some(Bug::RankByRevision) {
-            let mut ranks = Vec::new();
-            for (at, _, copy) in &sources.survivors {
-                let output = run(Command::new(cluster.server.utl())
-                    .args(["promote", "--dry-run"])
-                    .arg(copy))?;
-                ranks.push((
-                    number_after(&output, ", revision ", 10).context(output)?,
-                    *at,
-                ));
-            }
-            return Ok(Vec::from_iter(ranks.into_iter().max().map(|(_, at)| at)));
+    fn machines(&self, sources: &Sources) -> Vec<usize> {
+        if let (Some(Bug::RankByRevision), Some((at, _))) = (self.bug, self.disaster.straggler) {
+            return vec![at];
         }
-        let mut members: Vec<_> = sources.survivors.iter().map(|(at, ..)| *at).collect();
+        let mut members: Vec<_> = sources.survivors.iter().map(|(at, _)| *at).collect();
         if members.is_empty() || self.disaster.gathers {
             members = self.disaster.members(|fate| fate != Fate::Returning);
             members.truncate(1);
         }
-        Ok(members)
+        members
     }
 
     /// Returns `None` if the member finds no usable data.
@@ -188,28 +241,28 @@ impl<'a> Operator<'a> {
         let mut visible: Vec<_> = sources
             .snapshot
             .iter()
-            .map(|path| (text(path), path))
+            .map(|it| (text(&it.path), &it.path))
             .collect();
         let (mine, others): (Vec<_>, Vec<_>) = sources.survivors.iter().partition(|it| it.0 == at);
         visible.extend(
             others
                 .iter()
                 .filter(|_| self.disaster.gathers)
-                .map(|it| (text(&it.2), &it.2)),
+                .map(|it| (text(&it.1.path), &it.1.path)),
         );
         let mut args: Vec<_> = visible.iter().map(|(name, _)| name.clone()).collect();
-        visible.extend(mine.iter().map(|it| (own.clone(), &it.2)));
+        visible.extend(mine.iter().map(|it| (own.clone(), &it.1.path)));
         visible.extend(
             cluster
                 .archive
                 .as_deref()
                 .map(archive::url)
-                .zip(sources.archive.as_ref()),
+                .zip(sources.archive.as_ref().map(|it| &it.path)),
         );
-        args.extend(self.bug.map(|bug| match bug {
-            Bug::RankByRevision | Bug::SkipArchive => format!("--use={own}"),
-            Bug::OmitBump => "--bump-revision=1".to_owned(),
-        }));
+        args.extend(self.flags());
+        if matches!(self.bug, Some(Bug::RankByRevision | Bug::SkipArchive)) {
+            args.push(format!("--use={own}"));
+        }
 
         let left_out_earlier = left_out.len();
         let (mut status, mut output) = print_plan(cluster, at, &args)?;
@@ -249,7 +302,7 @@ impl<'a> Operator<'a> {
         }
         Check::Procedure.require(
             status.success(),
-            format!("{} has no plan: {output}", NAMES[at]),
+            format!("{} has no plan: {output}", cluster.name(at)),
         )?;
         Ok(Some(output))
     }
@@ -291,14 +344,15 @@ impl<'a> Operator<'a> {
         Ok(output)
     }
 
-    /// Runs the command on a stopped member that is to join, once the recovered one has started.
-    pub(super) fn join(&mut self, cluster: &Cluster, at: usize) -> Result<()> {
+    /// Runs the command on a stopped member that is to join, once the `recovered` one has started.
+    pub(super) fn join(&mut self, cluster: &Cluster, at: usize, recovered: usize) -> Result<()> {
         let before = Contents::of_member(cluster, at);
-        let (status, plan) = print_plan(cluster, at, &["--follow"])?;
+        let follow = format!("--follow={}", cluster.members[recovered].peer_url());
+        let (status, plan) = print_plan(cluster, at, &[follow])?;
         let is_join = status.success() && planned_end(&plan).is_none();
         Check::Procedure.require(
             is_join,
-            format!("{} is not told to join: {plan}", NAMES[at]),
+            format!("{} is not told to join: {plan}", cluster.name(at)),
         )?;
         if next_command(&plan).is_some() {
             let kills = &self.disaster.kills;

@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use memchr::memmem;
 
 use super::archive;
-use super::cluster::{Cluster, DEADLINE, MEMBERS, NAMES};
-use super::ledger::Ledger;
+use super::cluster::{Cluster, DEADLINE, MEMBERS, others};
+use super::ledger::{Ledger, State};
 use super::plan::{ArchiveFate, Disaster, Fate, Lag};
 use crate::disk::Disk;
 use crate::files;
@@ -20,22 +20,75 @@ const BATCH: usize = 5;
 const DEPOSED_WRITES: u32 = 16;
 const TAIL_WRITES: u32 = 3;
 
+/// A file or a directory that no member uses.
+#[derive(Clone, Debug)]
+pub(super) struct Source {
+    pub(super) path: PathBuf,
+    /// How many of the ledger's changes it certainly had, before any corruption.
+    pub(super) changes: usize,
+}
+
+/// A snapshot, which outlasts its disaster.
+#[derive(Debug)]
+pub(super) struct Backup {
+    pub(super) source: Source,
+    pub(super) state: State,
+}
+
 /// Copies of what the operator can reach after the disaster.
 #[derive(Debug, Default)]
 pub(super) struct Sources {
-    /// The directory that has all of them.
-    pub(super) root: PathBuf,
     /// The members that have files, with copies in the standard layout.
-    pub(super) survivors: Vec<(usize, Fate, PathBuf)>,
-    pub(super) snapshot: Option<PathBuf>,
-    pub(super) archive: Option<PathBuf>,
+    pub(super) survivors: Vec<(usize, Source)>,
+    pub(super) snapshot: Option<Source>,
+    pub(super) archive: Option<Source>,
 }
 
-/// All members are stopped afterwards.
+impl Sources {
+    /// How many changes a recovery must keep, if it can use all sources except those in `left_out`.
+    pub(super) fn certain_changes(
+        &self,
+        disaster: &Disaster,
+        ledger: &Ledger,
+        left_out: &[PathBuf],
+    ) -> usize {
+        let counts = |source: &&Source| !left_out.contains(&source.path);
+        let snapshot = self.snapshot.iter().find(counts);
+        let has_log = |at: usize| match disaster.fates[at] {
+            Fate::Intact => true,
+            Fate::CorruptDatabase => snapshot.is_some(),
+            _ => false,
+        };
+        let logs = self.survivors.iter().filter(|(at, _)| has_log(*at));
+        let logs: Vec<_> = logs.map(|(_, source)| source).filter(counts).collect();
+        // Every quorum includes one of any two members.
+        if logs.len() > 1 {
+            return ledger.changes();
+        }
+        let sources = logs.into_iter().chain(snapshot);
+        let sources = sources.chain(self.archive.iter().filter(counts));
+        sources.map(|it| it.changes).max().unwrap_or_default()
+    }
+}
+
+/// Makes the first changes of a disaster, and saves a snapshot after them.
+pub(super) fn back_up(cluster: &Cluster, ledger: &mut Ledger, number: usize) -> Result<Backup> {
+    let (api, path) = (cluster.api(0), cluster.scratch.join(format!("{number}.db")));
+    ledger.write(api, BATCH)?;
+    fs::write(&path, api.snapshot(DEADLINE)?)?;
+    let changes = ledger.changes();
+    Ok(Backup {
+        source: Source { path, changes },
+        state: ledger.last().state.clone(),
+    })
+}
+
+/// Follows [`back_up`]. All members are stopped afterwards.
 pub(super) fn stage(
     cluster: &mut Cluster,
     ledger: &mut Ledger,
     disaster: &Disaster,
+    backup: &Backup,
 ) -> Result<Sources> {
     let root = cluster.scratch.join("sources");
     files::delete(&root)?;
@@ -47,11 +100,6 @@ pub(super) fn stage(
             .is_none_or(|(straggler, _)| straggler != *at)
     });
 
-    ledger.write(cluster.api(current[0]), BATCH)?;
-    let snapshot = disaster.has_snapshot.then(|| root.join("snapshot.db"));
-    if let Some(path) = &snapshot {
-        fs::write(path, cluster.api(current[0]).snapshot(DEADLINE)?)?;
-    }
     archive::catch_up(cluster, &MEMBERS, ledger)?;
     let earlier = root.join("earlier-archive");
     if let (Some(dir), ArchiveFate::Behind) = (&cluster.archive, disaster.archive) {
@@ -68,6 +116,8 @@ pub(super) fn stage(
         archive::catch_up(cluster, &MEMBERS, ledger)?;
     }
 
+    cluster.await_service(&MEMBERS)?;
+    let everywhere = ledger.changes();
     match disaster.straggler {
         Some((at, Lag::Behind)) => cluster.kill(&[at])?,
         Some((at, Lag::Deposed)) => {
@@ -90,20 +140,18 @@ pub(super) fn stage(
 
     archive::damage(cluster, disaster.archive, &earlier, gap, ledger)?;
     let mut sources = Sources {
-        root,
-        snapshot,
+        snapshot: disaster.has_snapshot.then(|| backup.source.clone()),
         ..Sources::default()
     };
-    if let Some(dir) = cluster
-        .archive
-        .as_ref()
-        .filter(|dir| !files::list(dir).is_empty())
-    {
-        files::copy(
-            dir,
-            sources.archive.insert(sources.root.join("archive")),
-            |_| true,
-        )?;
+    let readable = cluster.archive.as_ref();
+    if let Some(dir) = readable.filter(|dir| !files::list(dir).is_empty()) {
+        let path = root.join("archive");
+        files::copy(dir, &path, |_| true)?;
+        let changes = match disaster.archive {
+            ArchiveFate::Complete => ledger.changes(),
+            _ => backup.source.changes,
+        };
+        sources.archive = Some(Source { path, changes });
     }
     for (at, fate) in disaster.fates.into_iter().enumerate() {
         let disk = &cluster.members[at].disk;
@@ -114,10 +162,17 @@ pub(super) fn stage(
             Fate::Lost => files::delete(&disk.root)?,
         }
         if ![Fate::Lost, Fate::Returning].contains(&fate) {
-            let copy = sources.root.join(NAMES[at]);
-            disk.export_data(&copy, |_| true)?;
-            disk.export_wal(&copy)?;
-            sources.survivors.push((at, fate, copy));
+            let path = root.join(cluster.name(at));
+            disk.export_data(&path, |_| true)?;
+            disk.export_wal(&path)?;
+            // Beside a straggler, each acknowledgment needed both of the others.
+            let has_all = disaster.straggler.is_some() && current.contains(&at);
+            let changes = if has_all {
+                ledger.changes()
+            } else {
+                everywhere
+            };
+            sources.survivors.push((at, Source { path, changes }));
         }
     }
     Ok(sources)
@@ -127,8 +182,7 @@ pub(super) fn stage(
 fn isolate(cluster: &mut Cluster, ledger: &mut Ledger, leader: usize, writes: u32) -> Result<()> {
     // A login needs a quorum, and a token does not outlive a change to the users.
     cluster.await_service(&[leader])?;
-    let followers: Vec<_> = MEMBERS.into_iter().filter(|at| *at != leader).collect();
-    cluster.kill(&followers)?;
+    cluster.kill(&others(leader))?;
     ledger.write_uncommitted(cluster.api(leader), writes)?;
     cluster.kill(&[leader])
 }
