@@ -12,6 +12,8 @@ use varve_testkit::Signal;
 use crate::finding::Symptom;
 
 const PANIC: &str = "panicked at";
+/// The member has started, and lacks only a quorum.
+const RESTORED_APART: &str = "this restored member cannot form a cluster with some of its peers";
 const ABOUT_FILES: [&str; 7] = [
     "the database is missing or empty",
     "the database is older than",
@@ -75,7 +77,8 @@ pub(crate) fn waiting_message(log: &str) -> Option<Message> {
         .rev()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok());
     // A member that starts logs its progress at this level.
-    let mut latest = records.take_while(|record| record["level"] != "info");
+    let latest = records.take_while(|record| record["level"] != "info");
+    let mut latest = latest.filter(|record| record["msg"] != RESTORED_APART);
     latest.find_map(|record| {
         record["advice"].as_str()?;
         Some(Message::new(&record, record["reason"].as_str()?))

@@ -235,7 +235,7 @@ impl World {
         }
         if self.settings.origin == Origin::Restored {
             self.observe()?;
-            self.restore(&names, Pace::AtOnce, false, (Tool::Own, false))?;
+            self.restore(&names, Pace::AtOnce, false, (Tool::Own, None))?;
             self.await_initial_cluster(&names)?;
         }
         self.require_service(&names, DEADLINE, "the cluster is new")?;

@@ -63,7 +63,7 @@ pub(crate) enum Symptom {
     Leak,
     /// Check 8: 15 s after a serving learner was cut off, it passes `/readyz` or has an open require-leader watch.
     StaleLearner,
-    /// Check 8: `varveutl promote` rejects an intact learner.
+    /// Check 8: `varve recover --alone --use` rejects an intact learner.
     PromotionFailed,
     /// Check 9: All voters serve, but in two minutes, none with the highest priority leads for 12 s in one term.
     LeaderUnsettled,

@@ -69,6 +69,7 @@ const RULES: &[(&str, Rule)] = &[
     ("compat-version backend archive archive-lag auto-rejoin serve-as-learner leader-priority force-new-cluster \
       peer-cert-file peer-key-file peer-client-cert-auth peer-trusted-ca-file",
         Exclude("the plan sets it, because the checks depend on it")),
+    ("bump-revision", Exclude("only a forced start reads it; the disasters cover it")),
     ("auto-compaction-retention", Exclude("is drawn with --auto-compaction-mode")),
     ("experimental-*", Exclude("is the old name of a feature gate, and those are drawn")),
     ("version config-file proxy*", Exclude("starts no member, or replaces the other flags")),

@@ -57,6 +57,7 @@ struct Committed {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
+    /// Histories with the same token can have the same cluster ID.
     pub(crate) token: String,
     pub(crate) members: BTreeMap<Address, Role>,
     /// A membership change has had an unknown outcome.
@@ -182,13 +183,15 @@ impl Model {
     pub(crate) fn force(&mut self, from: &Extent, listed: Address, address: Address) -> HistoryId {
         let parent = self.histories[from.history].clone();
         let id = self.fork(from, &parent.token, &[address]);
+        let had_voters = parent.voters().count() > 1;
         let history = &mut self.histories[id];
         history
             .contacts
             .extend(parent.contacts.iter().filter(|contact| **contact != listed));
         history.cases.extend(parent.cases);
         history.restored = &parent.restored & &from.at_least;
-        history.may_send_snapshots |= parent.may_send_snapshots;
+        // No entry has the bump, so a new member needs a snapshot.
+        history.may_send_snapshots |= parent.may_send_snapshots || had_voters;
         id
     }
 

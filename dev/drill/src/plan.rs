@@ -311,7 +311,9 @@ pub(crate) enum Step {
         members: Vec<Name>,
         pace: Pace,
         new_token: bool,
-        bump_revision: bool,
+        /// The value of `--bump-revision`, or `None` for the tool's default.
+        #[serde(default)]
+        bump_revision: Option<u32>,
         #[serde(default)]
         tool: Tool,
     },

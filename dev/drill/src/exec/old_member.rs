@@ -1,11 +1,11 @@
-//! Restores a cluster with the same token and without one of its members, which returns later: check 12.
+//! Restores a cluster with the same IDs and without one of its members, which returns later: check 12.
 
 use std::time::Instant;
 
 use anyhow::Result;
 use memchr::memmem;
 
-use super::operator::LATER_WRITES;
+use super::operator::{KEEP_IDS, LATER_WRITES};
 use super::{DEADLINE, World};
 use crate::advice::Message;
 use crate::files;
@@ -46,7 +46,7 @@ impl World {
                 &others,
                 Pace::AtOnce,
                 false,
-                Some((&path, &extent, (tool, false))),
+                Some((&path, &extent, (tool, KEEP_IDS))),
             )?;
             self.require_service(&others, DEADLINE, "a quorum was restored")?;
             // Members that were added or moved give a restore another cluster ID.

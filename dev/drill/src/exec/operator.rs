@@ -21,8 +21,11 @@ use crate::programs::{Programs, run};
 /// The writes after a snapshot or a backup that make it differ from the live data.
 pub(super) const LATER_WRITES: usize = 5;
 
-/// The program that restores, and whether it bumps the revision.
-type Restorer = (Tool, bool);
+/// Without a bump, Varve derives the cluster ID from the token alone, as etcd does.
+pub(super) const KEEP_IDS: Option<u32> = Some(0);
+
+/// The program that restores, and its `--bump-revision`.
+type Restorer = (Tool, Option<u32>);
 type Backup<'a> = (&'a Path, &'a Extent, Restorer);
 
 impl World {
@@ -94,12 +97,27 @@ impl World {
             .iter()
             .map(|name| self.members[name].config.address)
             .collect();
+        // etcd and earlier releases cannot agree on a revision. Empty ones derive their cluster ID from the token.
+        let can_agree = cluster.iter().all(|name| self.is_under_test(*name));
+        let backup = backup.map(|(path, extent, (tool, bump))| {
+            let keeps_ids = !can_agree && (bump.is_none() || pace == Pace::RestEmpty);
+            (
+                path,
+                extent,
+                (tool, if keeps_ids { KEEP_IDS } else { bump }),
+            )
+        });
         let history = match backup {
-            Some((_, extent, _)) => self
-                .clients
-                .model
-                .lock()
-                .restore(extent, &token, &addresses),
+            Some((_, extent, (tool, bump))) => {
+                // The clock's revision gives a new cluster ID, as a new token does.
+                let identity = if self.is_own_tool(tool) && bump.is_none() {
+                    format!("restored-{}", self.unique())
+                } else {
+                    token.clone()
+                };
+                let mut model = self.clients.model.lock();
+                model.restore(extent, &identity, &addresses)
+            }
             None => self.clients.model.lock().found(&token, &addresses),
         };
         self.history(history).may_send_snapshots |= self.settings.may_send_snapshots();
@@ -144,16 +162,25 @@ impl World {
         }
     }
 
+    fn tool_path(&self, tool: Tool) -> PathBuf {
+        let Programs { tools, server, .. } = &self.programs;
+        // etcd does not correct what older tools leave behind.
+        let path = tools.get(&tool).filter(|_| !server.is_etcd);
+        path.cloned().unwrap_or_else(|| server.utl())
+    }
+
+    /// Whether the `varveutl` under test does the restore. Only that one bumps the revision by default.
+    fn is_own_tool(&self, tool: Tool) -> bool {
+        !self.programs.server.is_etcd && self.tool_path(tool) == self.programs.server.utl()
+    }
+
     pub(super) fn restore_member(
         &mut self,
         name: Name,
         (snapshot, extent, (tool, bump)): Backup<'_>,
     ) -> Result<()> {
         let staged = self.scratch("restored");
-        let Programs { tools, server, .. } = &self.programs;
-        // etcd does not correct what older tools leave behind.
-        let path = tools.get(&tool).filter(|_| !server.is_etcd);
-        let mut command = Command::new(path.cloned().unwrap_or_else(|| server.utl()));
+        let mut command = Command::new(self.tool_path(tool));
         self.log(format_args!(
             "   restoring {name} with {}",
             command.get_program().display()
@@ -164,8 +191,10 @@ impl World {
             .arg("--data-dir")
             .arg(&staged);
         command.args(self.identity_flags(name));
-        if bump {
-            command.args(["--bump-revision=1000000", "--mark-compacted"]);
+        let is_own = self.is_own_tool(tool);
+        if let Some(count) = bump.filter(|count| is_own || *count > 0) {
+            command.arg(format!("--bump-revision={count}"));
+            command.args((!is_own).then_some("--mark-compacted"));
         }
         run(&mut command)?;
         self.install_restored(name, &staged)?;

@@ -209,7 +209,7 @@ impl World {
         }
         let cluster = self.cluster_of(name)?;
         if advice.backup {
-            self.restore(&cluster, Pace::AtOnce, true, (Tool::Own, false))?;
+            self.restore(&cluster, Pace::AtOnce, true, (Tool::Own, None))?;
             return Ok(Some(("restored a backup on all members".to_owned(), name)));
         }
         let Contents {

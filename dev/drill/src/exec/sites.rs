@@ -1,5 +1,6 @@
 //! Serving learners, their promotion to a new cluster, and leader priorities: checks 8 and 9.
 
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
@@ -98,20 +99,10 @@ impl World {
         )?;
         self.stop_all(&[name], how)?;
         let (staged, cluster) = (self.scratch("promoted"), self.unique());
-        let Member {
-            disk,
-            contents,
-            config,
-            ..
-        } = &self.members[&name];
-        let (mut extent, address) = (contents.extent.clone(), config.address);
-        let mut command = Command::new(self.programs.server.utl());
-        command
-            .arg("promote")
-            .arg(&disk.data)
-            .arg("--source-wal-dir")
-            .arg(&disk.wal);
-        if let Err(error) = run(command.arg("--data-dir").arg(&staged)) {
+        let token = format!("promoted-{cluster}");
+        let member = &self.members[&name];
+        let (mut extent, address) = (member.contents.extent.clone(), member.config.address);
+        if let Err(error) = self.recover_elsewhere(name, &token, &staged) {
             require(self.is_sound(extent.history), &error.to_string())?;
             self.report(
                 8,
@@ -121,12 +112,11 @@ impl World {
             );
             return Ok(());
         }
-        files::delete(&disk.root)?;
+        files::delete(&member.disk.root)?;
         self.copies = None;
 
         // The data keeps its listed cases. The new token adds no shared identity, even at the old address.
         let inherited = self.history(extent.history).cases.clone();
-        let token = format!("promoted-{cluster}");
         extent.history = self
             .clients
             .model
@@ -145,6 +135,32 @@ impl World {
         self.install_restored(name, &staged)?;
         self.launch(name)?;
         self.require_service(&[name], DEADLINE, "the standby was promoted")
+    }
+
+    /// Creates a cluster of one in `to` from the files of a stopped member.
+    ///
+    /// The command refuses while it can reach a quorum, so it runs without a network, as in a partitioned site.
+    fn recover_elsewhere(&self, name: Name, token: &str, to: &Path) -> Result<()> {
+        let Member { disk, config, .. } = &self.members[&name];
+        let recover = |plan: Option<&str>| {
+            let mut command = Command::new("unshare");
+            command.arg("--net").arg(&self.programs.server.path);
+            command
+                .args(["recover", "--alone", "--use"])
+                .arg(&disk.data);
+            if disk.has_separate_wal() {
+                command.arg("--use").arg(&disk.wal);
+            }
+            command.arg("--data-dir").arg(to).args([
+                format!("--name={}", config.name),
+                format!("--initial-advertise-peer-urls={}", self.peer_url(name)),
+                format!("--initial-cluster-token={token}"),
+            ]);
+            run(command.args(plan.map(|id| format!("--apply={id}"))))
+        };
+        let plan = recover(None)?;
+        self.log(format_args!("{plan}"));
+        recover(plan.split_whitespace().next_back()).map(drop)
     }
 
     /// Once all voters of a cluster serve again, its intact learners must serve, and leadership must settle.

@@ -8,7 +8,7 @@ use serde_json::Value;
 use varve_testkit::try_wait_for;
 
 use super::observe::PROBE;
-use super::operator::LATER_WRITES;
+use super::operator::{KEEP_IDS, LATER_WRITES};
 use super::{DEADLINE, REQUEST, SHORT_DEADLINE, STARTS, World, require, skip};
 use crate::files;
 use crate::finding::Symptom;
@@ -78,7 +78,7 @@ impl World {
         files::delete(&self.members[&name].disk.root)?;
         match replacement {
             Replacement::Snapshot => {
-                self.restore_member(name, (&snapshot, &extent, (Tool::Own, false)))?;
+                self.restore_member(name, (&snapshot, &extent, (Tool::Own, KEEP_IDS)))?;
             }
             Replacement::Archive => self.member(name).config.archive = founder.archive,
             Replacement::Empty => {}
@@ -139,7 +139,7 @@ impl World {
             &[name],
             Pace::AtOnce,
             false,
-            Some((&snapshot, &extent, (Tool::Own, false))),
+            Some((&snapshot, &extent, (Tool::Own, KEEP_IDS))),
         )?;
         self.force(name, false, Others::Stopped)?;
         self.require_service(&[name], DEADLINE, "a restored member was forced")?;

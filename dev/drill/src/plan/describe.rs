@@ -160,7 +160,7 @@ impl Display for Step {
                 format!("Cut {member} off from its peers, then reconnect it")
             }
             Self::PromoteStandby { member, how } => format!(
-                "Stop {member} with {how}, run varveutl promote, and start it on the result"
+                "Stop {member} with {how}, run varve recover --alone --use on its files, and start it on the result"
             ),
             Self::Remove { member } => format!("Remove {member} from its cluster, and stop it"),
             Self::Move {
@@ -184,7 +184,7 @@ impl Display for Step {
             } => format!(
                 "Save a snapshot, write more keys, and restore it{tool} with {} token{} on {}{pace}",
                 if *new_token { "a new" } else { "the same" },
-                when(bump_revision, " and --bump-revision"),
+                bump_revision.map_or_default(|count| format!(" and --bump-revision={count}")),
                 list(members)
             ),
             Self::RestoreWithout {

@@ -511,7 +511,12 @@ impl Generator {
 
     fn push_restore(&mut self, members: Vec<Name>, pace: Pace, new_token: bool) {
         let tool = self.tool();
-        let bump_revision = self.chance(30) && tool.can_bump_revision();
+        let bump_revision = match self.rng.u8(..100) {
+            _ if !tool.can_bump_revision() => None,
+            ..30 => Some(1_000_000),
+            30..55 => Some(0),
+            _ => None,
+        };
         self.steps.push(Step::Restore {
             members,
             pace,
