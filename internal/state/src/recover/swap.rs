@@ -1,7 +1,8 @@
 //! Replaces a member's files with recovered ones. Nothing is deleted, and every file stays on its volume.
 //!
 //! All work is in `tmp.recover`, beside which no member starts. Writing `plan` there is the commit point: before it, the
-//! old files are untouched, and after it, [`Swap::finish`] can be repeated until it succeeds.
+//! old files are untouched, and after it, [`Swap::finish`] can be repeated until it succeeds. By then, the new files and
+//! directories exist on their volumes, so that only renames remain. A separate WAL directory has them in `tmp.recover-wal`.
 //!
 //! | In `tmp.recover` | State |
 //! |---|---|
@@ -16,12 +17,16 @@ use varve_machine::StartError;
 use varve_raftnode::membership::to_json;
 use varve_vfs::{DynFs, File, durable, is_link_or_mount, owner, parent_dir};
 
+use crate::directory::absolute;
 use crate::layout::{DataDir, MEMBER, REPLACED_PREFIX, STAGED, WAL, unusable};
 use crate::new_cluster::lock;
 
 const PLAN: &str = "plan";
 const NEW: &str = "new";
 const INSTALLING: &str = "installing";
+/// The empty directory that becomes `before-recovery-N`.
+const REPLACED: &str = "replaced";
+const STAGED_WAL: &str = "tmp.recover-wal";
 const DIR_MODE: u32 = 0o700;
 
 #[derive(Debug)]
@@ -100,22 +105,45 @@ impl Swap {
                 "another recovery has begun to replace the files; run the command again".to_owned(),
             ));
         }
-        let work = self.dir.recovery();
-        if self.exists(&work)? {
-            self.fs.remove_dir_all(&work).map_err(unusable(&work))?;
+        for work in [self.staged_wal(), self.dir.recovery()] {
+            if self.exists(&work)? {
+                self.fs.remove_dir_all(&work).map_err(unusable(&work))?;
+            }
+            let parent = parent_dir(&work);
+            if self.exists(&parent)? {
+                self.fs.sync_dir(&parent).map_err(unusable(&parent))?;
+            }
         }
-        self.fs
-            .sync_dir(&self.dir.root)
-            .map_err(unusable(&self.dir.root))
+        Ok(())
     }
 
-    /// If nothing was created since [`begin`](Self::begin), the member will be empty.
+    /// If nothing was created since [`begin`](Self::begin), the member will be empty. After an error,
+    /// [`pending`](Self::pending) tells whether the commit point was passed.
     pub fn commit(&self, record: &Record) -> Result<(), StartError> {
         let work = self.dir.recovery();
-        self.create(&work.join(NEW).join(MEMBER))?;
+        let built = work.join(NEW).join(MEMBER);
+        for dir in [&built, &work.join(REPLACED), &work.join(MEMBER)] {
+            self.create(dir)?;
+        }
+        self.stage_wal(&built.join(WAL))?;
         let path = work.join(PLAN);
         durable::write_file(&*self.fs, &path, to_json(record).as_bytes(), 0o600)
             .map_err(unusable(&path))
+    }
+
+    /// Copies the WAL in `built` to the volume of the member's WAL directory.
+    fn stage_wal(&self, built: &Path) -> Result<(), StartError> {
+        let segments = self.names_in(built)?;
+        if !self.keeps_wal_dir() || segments.is_empty() && !self.exists(&self.dir.wal)? {
+            return Ok(());
+        }
+        let staged = self.staged_wal();
+        self.create_wal_dir()?;
+        self.create(&staged.join(REPLACED))?;
+        for segment in segments {
+            self.copy(&built.join(&segment), &staged.join(&segment))?;
+        }
+        Ok(())
     }
 
     pub fn finish(&mut self, record: &Record) -> Result<(), StartError> {
@@ -123,7 +151,13 @@ impl Swap {
         let (work, replaced) = (self.dir.recovery(), self.dir.root.join(&record.replaced));
         let (built, installing) = (work.join(NEW).join(MEMBER), work.join(INSTALLING));
         // An interrupted run may have ended before its last change was durable.
-        for dir in [&work, &self.dir.member(), &replaced] {
+        for dir in [
+            &work,
+            &self.dir.root,
+            &self.dir.member(),
+            &self.dir.wal,
+            &replaced,
+        ] {
             if self.exists(dir)? {
                 self.fs.sync_dir(dir).map_err(unusable(dir))?;
             }
@@ -139,7 +173,7 @@ impl Swap {
 
     fn move_old_files(&self, name: &str) -> Result<(), StartError> {
         let (member, replaced) = (self.dir.member(), self.dir.root.join(name));
-        self.create(&replaced)?;
+        self.place(&self.dir.recovery().join(REPLACED), &replaced)?;
         for entry in self.names_in(&member)? {
             if !self.is_volume(&member.join(&entry)) {
                 self.rename(&member.join(&entry), &replaced.join(&entry))?;
@@ -153,7 +187,7 @@ impl Swap {
             for entry in self.names_in(wal)? {
                 let path = wal.join(&entry);
                 if !self.fs.metadata(&path).map_err(unusable(&path))?.is_dir {
-                    self.create(&wal.join(name))?;
+                    self.place(&wal.join(STAGED_WAL).join(REPLACED), &wal.join(name))?;
                     self.rename(&path, &wal.join(name).join(&entry))?;
                 }
             }
@@ -162,24 +196,48 @@ impl Swap {
     }
 
     fn install(&self, from: &Path) -> Result<(), StartError> {
-        let (fs, member, wal) = (&*self.fs, self.dir.member(), &self.dir.wal);
+        let (member, wal) = (self.dir.member(), &self.dir.wal);
         let is_wal_elsewhere = *wal != self.dir.default_wal() || self.is_volume(wal);
         for entry in self.names_in(from)? {
-            let source = from.join(&entry);
+            self.place(&self.dir.recovery().join(MEMBER), &member)?;
             if entry == WAL && is_wal_elsewhere {
-                self.create_wal_dir()?;
-                // It has one segment, which appears atomically.
-                for segment in self.names_in(&source)? {
-                    let (source, target) = (source.join(&segment), wal.join(&segment));
-                    let bytes = fs.read(&source).map_err(unusable(&source))?;
-                    durable::write_file(fs, &target, &bytes, 0o600).map_err(unusable(&target))?;
-                }
+                self.install_wal(&from.join(&entry))?;
             } else {
-                self.create(&member)?;
-                self.rename(&source, &member.join(&entry))?;
+                self.rename(&from.join(&entry), &member.join(&entry))?;
             }
         }
         Ok(())
+    }
+
+    /// The WAL in `built` has one segment, which appears atomically.
+    fn install_wal(&self, built: &Path) -> Result<(), StartError> {
+        self.create_wal_dir()?;
+        for segment in self.names_in(built)? {
+            let (staged, target) = (
+                self.staged_wal().join(&segment),
+                self.dir.wal.join(&segment),
+            );
+            if !self.keeps_wal_dir() {
+                self.rename(&built.join(&segment), &target)?;
+            } else if self.exists(&staged)? {
+                self.rename(&staged, &target)?;
+            } else if !self.exists(&target)? {
+                // Varve 0.5 staged nothing.
+                self.copy(&built.join(&segment), &target)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the WAL directory stays in place. Otherwise, it moves with the other contents of `member`.
+    fn keeps_wal_dir(&self) -> bool {
+        let (wal, member) = (absolute(&self.dir.wal), absolute(&self.dir.member()));
+        let mut levels = wal.ancestors().take_while(|dir| *dir != member);
+        !wal.starts_with(&member) || levels.any(|dir| self.is_volume(dir))
+    }
+
+    fn staged_wal(&self) -> PathBuf {
+        self.dir.wal.join(STAGED_WAL)
     }
 
     /// The WAL is often below a mount point, which belongs to root.
@@ -233,6 +291,19 @@ impl Swap {
 
     fn create(&self, dir: &Path) -> Result<(), StartError> {
         durable::create_dir_all(&*self.fs, dir, DIR_MODE).map_err(unusable(dir))
+    }
+
+    /// Creates `dir`, from the empty directory `reserved` if there is one.
+    fn place(&self, reserved: &Path, dir: &Path) -> Result<(), StartError> {
+        if !self.exists(dir)? && self.exists(reserved)? {
+            return self.rename(reserved, dir);
+        }
+        self.create(dir)
+    }
+
+    fn copy(&self, from: &Path, to: &Path) -> Result<(), StartError> {
+        let bytes = self.fs.read(from).map_err(unusable(from))?;
+        durable::write_file(&*self.fs, to, &bytes, 0o600).map_err(unusable(to))
     }
 
     fn rename(&self, from: &Path, to: &Path) -> Result<(), StartError> {
