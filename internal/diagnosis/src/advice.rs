@@ -106,7 +106,7 @@ advice! {
         UNPAIRED => Repair: say!(if_unmounted), "Check that --data-dir and --wal-dir are the ones that it last ran with. If the \
             database is lost, review the plan for its repair";
         FOREIGN_LOG => Repair: say!(if_unmounted), "Use the --wal-dir that it has had since it was created, restored or \
-            promoted. If the WAL is right and the database is not, review the plan for its repair";
+            recovered. If the WAL is right and the database is not, review the plan for its repair";
     }
     "WAL corruption" {
         LOG_DAMAGE: "this member's WAL is corrupt or incomplete, so it must not vote under its current ID. Keep the data \
@@ -165,7 +165,7 @@ advice! {
             writes that only they have";
         FORCED_BESIDE_QUORUM: "no data has been changed. Remove force-new-cluster from the member's flags, variables or \
             configuration file, and start it again. To discard the writes that only those members have, stop them, and \
-            delete member/forced in the data directory. To create a separate cluster from a copy of a member, use varveutl promote";
+            delete member/forced in the data directory. To create a separate cluster from a copy of a member, use varve recover --alone";
     }
     "Members have different data" {
         ONE_OF_TWO => MoveAside: say!(if_unmounted), "Otherwise, if the other of the two voters is intact, it has all the data: ",

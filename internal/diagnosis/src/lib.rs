@@ -22,10 +22,7 @@ pub mod units;
 
 pub use metrics::{Bucket, Metrics};
 pub use rules::{
-    Examined, Finding, NO_LEADER_SEEN, PROMOTE_STANDBY, Program, Weight, check_expiry, checklist,
-    diagnose, is_nearly_full, is_quorum_loss_unproven, lacks_quorum, name_of, replication,
-    unassessed_disks,
+    Examined, Finding, LONG_REVISION_EFFECT, LONG_REVISION_REMEDY, NO_LEADER_SEEN, PROMOTE_STANDBY,
+    Program, REVISION_LIMIT, Weight, check_expiry, checklist, diagnose, is_nearly_full,
+    is_quorum_loss_unproven, lacks_quorum, name_of, replication, unassessed_disks,
 };
-
-/// The first revision of 15 digits. Lua's JSON encoder keeps 14, so clients such as APISIX would round it.
-pub const REVISION_LIMIT: i64 = 100_000_000_000_000;

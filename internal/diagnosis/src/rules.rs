@@ -11,6 +11,7 @@ mod learners;
 mod members;
 mod outvoted;
 mod placement;
+mod revision;
 mod storage;
 
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub use certificates::check_expiry;
 pub use checklist::checklist;
 pub use identity::Program;
 pub use members::{NO_LEADER_SEEN, PROMOTE_STANDBY, is_quorum_loss_unproven, lacks_quorum};
+pub use revision::{LONG_REVISION_EFFECT, LONG_REVISION_REMEDY, REVISION_LIMIT};
 pub use storage::is_nearly_full;
 
 /// A member, and what it says of itself.
@@ -55,6 +57,15 @@ impl Examined<'_> {
 
     fn gauge(&self, name: &str) -> Option<f64> {
         self.metrics?.sum(name)
+    }
+
+    /// The member's storage engine, if its metrics show it.
+    pub fn engine(&self) -> Option<String> {
+        if Program::of(self)?.name == "etcd" {
+            return Some("bbolt".to_owned());
+        }
+        let mut engines = self.metrics?.values_of("varve_backend_engine", "engine");
+        engines.pop_first()
     }
 
     /// The member's quota in bytes, if it is known. It is not positive if the quota is disabled.
@@ -180,7 +191,14 @@ pub fn diagnose(
     found.extend(members.iter().filter_map(outvoted::diagnose));
     found.extend(members::diagnose(members, &cluster));
     found.extend(identity::programs(members));
+    found.extend(identity::engines(members));
     found.extend(members.iter().filter_map(identity::lacks_peers));
+    found.extend(
+        members
+            .iter()
+            .flat_map(|it| identity::stale_settings(it, members)),
+    );
+    found.extend(revision::diagnose(members));
     found.extend(replication(members));
     found.extend(storage::diagnose(members, &cluster));
     found.extend(auth::diagnose(members, &cluster));

@@ -1,8 +1,10 @@
 //! Warns while a member's flags could not find its cluster again after the loss of its data directory, and
-//! once if they contradict that directory.
+//! once if they contradict that directory. Reports the flags that the membership has outdated.
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::Instant;
 use varve_diagnosis::advice;
 use varve_raftnode::membership::{Cluster, Member};
 
@@ -12,9 +14,12 @@ use crate::peers::urls::same_urls;
 
 /// How many election timeouts a member may take to catch up, before its flags are compared with an older membership.
 const CATCH_UP: u32 = 5;
+/// How often the flags are compared with an unchanged membership, whose host names may resolve differently.
+const RECHECK: Duration = Duration::from_mins(1);
 
 pub(crate) async fn run(core: Arc<Core>) {
     let gauge = &core.metrics().faults().flags_lack_peers;
+    let (mut compared, mut compared_at) = (None, Instant::now());
     loop {
         let lacks_peers = lacks_peers(core.config(), &core.other_members());
         if lacks_peers && gauge.get() == 0 {
@@ -24,6 +29,11 @@ pub(crate) async fn run(core: Arc<Core>) {
             );
         }
         gauge.set(lacks_peers.into());
+        let cluster = core.cluster().read().clone();
+        if compared.as_ref() != Some(&cluster) || compared_at.elapsed() >= RECHECK {
+            report_stale(&core, &cluster).await;
+            (compared, compared_at) = (Some(cluster), Instant::now());
+        }
         tokio::time::sleep(core.config().election_timeout).await;
     }
 }
@@ -54,6 +64,45 @@ pub(crate) async fn compare_with_directory(core: Arc<Core>, joined: impl Future)
             "--initial-cluster has peers that are not in this data directory's cluster"
         );
     }
+}
+
+async fn report_stale(core: &Core, cluster: &Cluster) {
+    let Some(own) = cluster.member(core.member_id()) else {
+        return;
+    };
+    let (config, gauges) = (core.config(), &core.metrics().faults().stale_flags);
+    let flags = [
+        ("initial-cluster", is_list_stale(config, cluster).await),
+        (
+            "initial-advertise-peer-urls",
+            has_other_urls(config, own).await,
+        ),
+    ];
+    for (flag, is_stale) in flags {
+        gauges.with_label_values(&[flag]).set(is_stale.into());
+    }
+}
+
+/// Whether `--initial-cluster` lacks a voter, or lists URLs that no member has.
+async fn is_list_stale(config: &Config, cluster: &Cluster) -> bool {
+    let listed = &config.initial_cluster;
+    // With --join, the list can name members that have yet to join. `lacks_peers` covers a member that lists only itself.
+    if config.join.is_some() || config.discovery.is_some() || listed.len() < 2 {
+        return false;
+    }
+    let mut unlisted: Vec<_> = cluster.members().collect();
+    for (_, urls) in listed.iter() {
+        let mut found = unlisted.iter().position(|it| it.peer_urls == *urls);
+        if found.is_none() {
+            let same = unlisted.iter().map(|it| same_urls(&it.peer_urls, urls));
+            found = join_all(same).await.into_iter().position(|is_same| is_same);
+        }
+        let Some(at) = found else {
+            return true;
+        };
+        unlisted.swap_remove(at);
+    }
+    unlisted.iter().any(|it| !it.is_learner)
 }
 
 async fn has_other_urls(config: &Config, own: &Member) -> bool {

@@ -314,6 +314,7 @@ fn members_are_merged_and_diagnosed_without_quorum() {
     assert_eq!(list(&top["members"]).len(), 3);
     for member in list(&top["members"]) {
         assert!(member["database_bytes"].as_u64() > Some(0), "{top}");
+        assert!(member["engine"].is_string(), "{top}");
         assert!(
             member["role"] == "leader" || member["role"] == "follower",
             "{top}"

@@ -1,4 +1,4 @@
-//! Which program a member runs, and whether its flags name its peers.
+//! Which program and engine a member runs, and whether its settings still describe its cluster.
 use std::collections::BTreeMap;
 
 use super::{Examined, Finding};
@@ -62,6 +62,52 @@ pub(super) fn programs(members: &[Examined<'_>]) -> Vec<Finding> {
         ))
     });
     findings.collect()
+}
+
+/// One finding for each storage engine, with the members that use it.
+pub(super) fn engines(members: &[Examined<'_>]) -> Vec<Finding> {
+    let mut engines: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for member in members {
+        if let Some(engine) = member.engine() {
+            engines.entry(engine).or_default().push(member.name());
+        }
+    }
+    let findings = engines.iter().map(|(engine, names)| {
+        Finding::good(format!(
+            "The {engine} engine is used by: {}",
+            names.join(", ")
+        ))
+    });
+    findings.collect()
+}
+
+/// The settings of `member` that a change of the membership has outdated. Only a start without data reads them.
+pub(super) fn stale_settings(member: &Examined<'_>, members: &[Examined<'_>]) -> Vec<Finding> {
+    let finding = |flag: &str, value: String| {
+        let label = format!("flag=\"{flag}\"");
+        (member.metrics?.sum_of("varve_server_flag_stale", &label)? > 0.0).then(|| {
+            Finding::note(
+                format!("Member {}: --{flag} is stale", member.name()),
+                "It has no effect now, but the member needs it to find its place in the cluster after losing its data.",
+            )
+            .step(format!("Before its next start, set --{flag} to {value}"))
+        })
+    };
+    let listed = members
+        .iter()
+        .filter(|it| !it.member.is_learner || it.member.id == member.member.id);
+    let mut entries: Vec<_> = listed
+        .flat_map(|it| (it.member.peer_urls.iter()).map(|url| format!("{}={url}", it.name())))
+        .collect();
+    entries.sort();
+    let findings = [
+        finding("initial-cluster", entries.join(",")),
+        finding(
+            "initial-advertise-peer-urls",
+            member.member.peer_urls.join(","),
+        ),
+    ];
+    findings.into_iter().flatten().collect()
 }
 
 /// A member that could not find its cluster again with an empty data directory.

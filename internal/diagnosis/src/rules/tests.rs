@@ -504,7 +504,7 @@ fn each_members_program_is_named() {
     let mut answers = three();
     let own = [
         "",
-        "varve_build_info{version=\"0.5.0\"} 1",
+        "varve_build_info{version=\"0.5.0\"} 1\nvarve_backend_engine{engine=\"lsm\"} 1",
         "varve_client_in_flight_bytes 0",
     ];
     for (answer, own) in answers.iter_mut().zip(own) {
@@ -516,4 +516,23 @@ fn each_members_program_is_named() {
     ];
     assert_eq!(texts(&identity::programs(&examine(&answers))), expected);
     assert_eq!(identity::programs(&examine(&three())), []);
+    let expected = [
+        "The bbolt engine is used by: m1",
+        "The lsm engine is used by: m2",
+    ];
+    assert_eq!(texts(&identity::engines(&examine(&answers))), expected);
+}
+
+#[test]
+fn a_revision_of_15_digits_is_a_note() {
+    for (revision, expected) in [
+        (REVISION_LIMIT - 1, &[][..]),
+        (REVISION_LIMIT, &[Weight::Note]),
+    ] {
+        let mut answers = three();
+        let status = answers[0].status.as_mut().unwrap();
+        status.header.get_or_insert_default().revision = revision;
+        let weights: Vec<_> = found(&answers, &[]).iter().map(|it| it.weight).collect();
+        assert_eq!(weights, expected);
+    }
 }

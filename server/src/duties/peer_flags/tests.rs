@@ -67,3 +67,31 @@ async fn only_a_chosen_url_that_leads_elsewhere_differs() {
         assert_eq!(has_other_urls(&config, own).await, differs, "{url}");
     }
 }
+
+#[tokio::test]
+async fn a_list_is_stale_unless_it_has_every_voter_and_only_members() {
+    let moved = "b=http://127.0.0.1:9";
+    for (listed, voters, learners, is_stale) in [
+        (&[A, B][..], &[A, B][..], &[C][..], false),
+        (&[A, B, C], &[A, B], &[C], false),
+        (&[A, B], &[A, B, C], &[], true),
+        (&[A, B, C], &[A, B], &[], true),
+        (&[A, B], &[A, moved], &[], true),
+    ] {
+        let mut cluster = Cluster::new(1, 1);
+        for (list, is_learner) in [(voters, false), (learners, true)] {
+            for member in members(list) {
+                cluster.restore_member(Member {
+                    is_learner,
+                    ..member
+                });
+            }
+        }
+        let config = config(&format!("--name=a --initial-cluster={}", listed.join(",")));
+        assert_eq!(
+            is_list_stale(&config, &cluster).await,
+            is_stale,
+            "{listed:?} {voters:?}"
+        );
+    }
+}

@@ -49,6 +49,7 @@ pub(crate) struct Faults {
     actions: IntCounterVec,
     disk_state: IntGauge,
     pub(crate) flags_lack_peers: IntGauge,
+    pub(crate) stale_flags: IntGaugeVec,
     derived_files: IntGaugeVec,
     commits_deferred: IntGauge,
     pub(crate) scrub_passes: IntCounter,
@@ -74,6 +75,13 @@ impl Faults {
             "Whether --force-new-cluster was set at the start.",
         )
         .set((config.force_new_cluster || config.origin.is_forced).into());
+        r.gauges(
+            "varve_backend_engine",
+            "The storage engine, as a label.",
+            &["engine"],
+        )
+        .with_label_values(&[&config.engine.unwrap_or_default().to_string()])
+        .set(1);
         // In revision mode, a duration counts as its nanoseconds, which the history never reaches.
         let compacts = match config.auto_compaction {
             AutoCompaction::Off => false,
@@ -96,6 +104,7 @@ impl Faults {
         Self {
             actions,
             flags_lack_peers: r.gauge("varve_server_flags_lack_peers", "Whether neither --join nor --initial-cluster names another member of the cluster."),
+            stale_flags: r.gauges("varve_server_flag_stale", "Whether a flag contradicts the current membership.", &["flag"]),
             disk_state: r.gauge("varve_disk_state", "The WAL disk compared with the peers': 0 healthy, 1 slow, 2 stuck and shedding clients."),
             derived_files: r.gauges("varve_derived_file_failed", "Whether the member runs without a file that it failed to write.", &["file"]),
             commits_deferred: r.gauge("varve_backend_commits_deferred", "Whether recent writes are only in the WAL and in memory, for lack of space or descriptors."),

@@ -16,7 +16,7 @@ use crate::id::Id;
 #[derive(Debug, Default)]
 pub(super) struct Report {
     pub(super) findings: Vec<Finding>,
-    /// Each member and its program, for the JSON output.
+    /// Each member with its program and engine, for the JSON output.
     members: Vec<Value>,
 }
 
@@ -30,6 +30,7 @@ impl Report {
                 "id": Id(examined.member.id),
                 "program": program.as_ref().map(|it| it.name.to_lowercase()),
                 "version": program.as_ref().map(|it| &it.version),
+                "engine": examined.engine(),
                 "etcd_version": reported.or(program.as_ref().map(|it| &it.etcd_version)),
             })
         });
