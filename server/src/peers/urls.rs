@@ -1,8 +1,9 @@
 //! Compares peer URLs as etcd does.
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 
 use futures_util::future::join_all;
+use varve_raftnode::membership::Member;
 
 use crate::config::Url;
 
@@ -23,6 +24,38 @@ pub(crate) async fn same_urls(a: &[String], b: &[String]) -> bool {
         (Some(a), Some(b)) => a == b,
         _ => false,
     }
+}
+
+/// The member called `name`, if it is listed at one of `listeners`. `member update` does not change the URL that a member's
+/// settings advertise, but the member has to listen at the new one.
+pub(crate) async fn named_at_listener(
+    members: &[Member],
+    name: &str,
+    listeners: &[Url],
+) -> Option<Member> {
+    for member in members.iter().filter(|member| member.name == name) {
+        for url in &member.peer_urls {
+            for listener in listeners {
+                if leads_to(url, &listener.to_string()).await {
+                    return Some(member.clone());
+                }
+            }
+        }
+    }
+    None
+}
+
+async fn leads_to(url: &str, listener: &str) -> bool {
+    let resolve = async |url: &str| resolved(&[url.to_owned()]).await?.pop_first();
+    let Some(((scheme, address), (own_scheme, own))) =
+        resolve(url).await.zip(resolve(listener).await)
+    else {
+        return url == listener;
+    };
+    // Only this host's addresses can be bound. Every host has the loopback address, so that proves nothing.
+    let is_local = || !address.ip().is_loopback() && UdpSocket::bind((address.ip(), 0)).is_ok();
+    (scheme, address.port()) == (own_scheme, own.port())
+        && (address == own || own.ip().is_unspecified() && is_local())
 }
 
 /// Scheme and address of every URL; `None` when one cannot be resolved.

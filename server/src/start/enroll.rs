@@ -18,7 +18,7 @@ use self::roster::{Roster, Setback, with_peers};
 use self::step::{Step, Traces, next_step};
 use super::join::{FirstStart, is_compatible};
 use super::repair::survey::Network as _;
-use super::repair::{HttpNetwork, REJOIN_WAIT, Recovered, Repair, Startup, listed_as};
+use super::repair::{HttpNetwork, REJOIN_WAIT, Recovered, Repair, Startup};
 use crate::config::Config;
 use crate::member::join_record::JoinRecord;
 use crate::member::remote;
@@ -140,7 +140,7 @@ impl Enrollment {
             return Err(Setback::stop(&what, advice::FOLLOWING));
         }
         let members: Vec<_> = roster.cluster.members().cloned().collect();
-        let listed = network.block_on(listed_as(&members, &own_urls));
+        let listed = network.block_on(network.find_self(&members));
         let own_id = listed.as_ref().map(|own| own.id);
         let mut record = JoinRecord {
             cluster_id,
@@ -213,13 +213,14 @@ impl Enrollment {
     }
 }
 
-/// A recovered cluster has no quorum until its configured members have joined it, as they would without `--join`.
+/// A recovered cluster has no quorum until its voters have joined it, as they would without `--join`.
 fn join_restored(
     repair: &Repair<'_>,
     network: &HttpNetwork<'_>,
     waited: Duration,
 ) -> Result<Option<Recovered>, StartError> {
-    if repair.config.initial_cluster.len() < 2 {
+    // `varve recover --follow` records the peers that the settings lack.
+    if repair.config.initial_cluster.len() < 2 && repair.journal()?.follows.is_none() {
         return Ok(None);
     }
     let mut founder = repair.config.clone();

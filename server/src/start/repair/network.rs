@@ -22,6 +22,7 @@ use varve_vfs::DynFs;
 use super::Repair;
 use super::execute::Recovered;
 use super::survey::{Network, Reached, Response, listed_at};
+use crate::config::Url;
 use crate::member::remote;
 use crate::peers::callers::{Callers, Heard};
 use crate::peers::client::{PeerClient, PeerError, scan_allowance};
@@ -29,7 +30,7 @@ use crate::peers::proof::Proof;
 use crate::peers::routes::{
     self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
 };
-use crate::peers::urls::same_urls;
+use crate::peers::urls::{named_at_listener, same_urls};
 use crate::runtime::spawn_blocking;
 use crate::start::Meanwhile;
 
@@ -54,6 +55,8 @@ pub(crate) struct HttpNetwork<'a> {
     /// Whether the last round only listened, and so put no load on the peers.
     is_listening: Cell<bool>,
     own_urls: Vec<String>,
+    own_name: String,
+    listeners: Vec<Url>,
     fs: DynFs,
     snap_dir: PathBuf,
     /// Derived from the quota, because a corrupt database does not show its size.
@@ -87,6 +90,8 @@ impl<'a> HttpNetwork<'a> {
             callers: Callers::default(),
             is_listening: Cell::new(false),
             own_urls: repair.own_urls(),
+            own_name: repair.config.name.clone(),
+            listeners: repair.config.listen_peer_urls.clone(),
             fs: repair.fs.clone(),
             snap_dir: repair.dir.snap.clone(),
             scan_allowance: scan_allowance(repair.config.quota_bytes().unwrap_or(u64::MAX)),
@@ -119,6 +124,18 @@ impl<'a> HttpNetwork<'a> {
                 pause = (pause * 2).min(PAUSES.1);
             }
         }
+    }
+
+    /// This member among `members`. A recovered cluster awaits it at its last URL, which its settings may not advertise.
+    pub(crate) async fn find_self(&self, members: &[Member]) -> Option<Member> {
+        let listed = listed_as(members, &self.own_urls).await;
+        if listed.as_ref().is_some_and(|it| it.name == self.own_name) {
+            return listed;
+        }
+        let unstarted = members.iter().filter(|it| it.client_urls.is_empty());
+        let unstarted: Vec<_> = unstarted.cloned().collect();
+        let awaited = named_at_listener(&unstarted, &self.own_name, &self.listeners).await;
+        awaited.or(listed)
     }
 
     /// Returns the first response from `urls`. If there is none, it also returns those at which the request timed out.
@@ -162,7 +179,7 @@ impl<'a> HttpNetwork<'a> {
             Some(history) => history.members.clone(),
             None => cluster.members().cloned().collect(),
         };
-        let listed = listed_as(&members, &self.own_urls).await;
+        let listed = self.find_self(&members).await;
         Ok(Response::Running(Box::new(Reached {
             url: url.to_owned(),
             cluster_id: cluster.cluster_id,
