@@ -136,6 +136,17 @@ impl InitialCluster {
     }
 }
 
+/// Takes names and their URLs as they are. Of equal names, the last one counts.
+impl FromIterator<(String, Vec<String>)> for InitialCluster {
+    fn from_iter<I: IntoIterator<Item = (String, Vec<String>)>>(members: I) -> Self {
+        let mut members = BTreeMap::from_iter(members);
+        for urls in members.values_mut() {
+            urls.sort();
+        }
+        Self { members }
+    }
+}
+
 impl fmt::Display for InitialCluster {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut first = true;

@@ -9,6 +9,7 @@ mod build;
 mod candidate;
 mod choice;
 mod gather;
+mod membership;
 mod provenance;
 mod revision;
 mod selection;

@@ -19,25 +19,29 @@ use varve_syntax::shell;
 use varve_vfs::{DynFs, durable, owner};
 
 pub(super) use self::args::Args;
+use self::output::{Lines, print, print_error};
 use self::peers::{Peers, Target, Verdict};
 use self::report::Report;
-use super::tell;
-use crate::config::{Config, EngineKind, Environment, InitialCluster, Parsed};
+use self::voters::Voters;
+use crate::config::{Config, EngineKind, Environment, Parsed};
 use crate::start::archiving::nonce;
 
 mod args;
+mod output;
 mod peers;
 mod report;
 mod service;
+mod voters;
 
 type Failure = Box<dyn Error>;
 
 /// The file in `tmp.recover` with the command of the apply.
 const COMMAND: &str = "command";
+const BLOCKED: &str = "The member cannot start until you fix that and repeat this command";
 
 /// What an apply puts in the place of the member's files.
 enum Action<'a> {
-    Recover(Chosen<'a>, InitialCluster),
+    Recover(Chosen<'a>, Voters),
     Follow(Target),
 }
 
@@ -49,17 +53,10 @@ pub(super) fn run(args: &[OsString]) -> ExitCode {
     match recover(&args) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            tell(
-                &mut io::stderr(),
-                &report::printable(&format!("varve recover: {error}")),
-            );
+            print_error(&format!("varve recover: {error}"));
             ExitCode::FAILURE
         }
     }
-}
-
-fn print(text: &str) {
-    tell(&mut io::stdout(), &report::printable(text));
 }
 
 fn recover(args: &Args) -> Result<(), Failure> {
@@ -86,8 +83,11 @@ fn recover(args: &Args) -> Result<(), Failure> {
     if let Some(record) = swap.pending()? {
         if args.apply.as_ref() != Some(&record.id) {
             print(&format!(
-                "Plan {} was interrupted while it replaced the member's files, and has to be finished.\nNext command: {}",
-                record.id,
+                "Plan {} was interrupted while it replaced the member's files, and has to be finished.",
+                record.id
+            ));
+            print(&format!(
+                "Next command: {}",
                 unfinished.unwrap_or_else(|| args.to_apply(&record.id))
             ));
             return args
@@ -96,7 +96,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
                 .map_or(Ok(()), |_| Err("that is another plan".into()));
         }
         swap.finish(&record)?;
-        print(&record.report);
+        Lines::from_stored(&record.report).print();
         return service::start(args);
     }
     // A member's log advises this command without the operator's arguments, and so with other data.
@@ -117,11 +117,14 @@ fn recover(args: &Args) -> Result<(), Failure> {
         swap.abandon()?;
         // The files may have been deleted or the cluster recovered again since, so this proves nothing about a start.
         print(&format!(
-            "Plan {} was applied earlier. At that time, its result was:\n{}\n\
-             This run has not started the member or examined its files, so those steps may be out of date. If anything has \
-             changed since, run the command without --apply for a new plan.",
-            record.id, record.report
+            "Plan {} was applied earlier. At that time, its result was:",
+            record.id
         ));
+        Lines::from_stored(&record.report).print();
+        print(
+            "This run has not started the member or examined its files, so those steps may be out of date. If anything has \
+             changed since, run the command without --apply for a new plan.",
+        );
         return Ok(());
     }
     service::name_dependents(args)?;
@@ -141,12 +144,21 @@ fn recover(args: &Args) -> Result<(), Failure> {
     };
     let survey = Survey::read(&request);
     let chosen = survey.choose();
-    let source_members = chosen.as_ref().ok().and_then(Chosen::members).cloned();
+    let latest = match &chosen {
+        Ok(chosen) if args.follow.is_none() => (chosen.latest_members()).map_err(|error| {
+            format!(
+                "failed to read the members in {}: {error}",
+                chosen.describe()
+            )
+        })?,
+        _ => None,
+    };
+    let voters = Voters::choose(args, &config, latest.as_ref());
     let peers = Peers::ask(
         (args, &config),
         &survey,
         chosen.as_ref().ok(),
-        source_members.as_ref(),
+        (latest.as_ref(), voters.as_ref().ok()),
     )?;
     let mut report = Report::new(args, &config, &survey, &peers, swap.next_name()?);
     let verdict = peers.verdict(
@@ -170,31 +182,25 @@ fn recover(args: &Args) -> Result<(), Failure> {
             service::check_stopped(args)?;
             service::create_directories(args, &request.dir)?;
             follow(&request.fs, &request.dir, &target, moved_to)?;
-            let warning = report
-                .comparison(&target)
-                .map_or_default(|line| line + "\n");
-            print(&report.start_only(&format!(
-                "{warning}This member is empty, and will now join {peer} and no other cluster."
-            )));
+            report.start_only(&peer, &target);
+            report.print();
             return service::start(args);
         }
         (Verdict::Follow(_, target), _) => Ok((report.join(&target), Action::Follow(target))),
-        (Verdict::Recover, Ok(chosen)) => {
-            let members = members(args, &config, chosen.members().or(survey.own_members()))?;
-            Ok((
-                report.recover(&chosen, &members, engine(&config, &survey)),
-                Action::Recover(chosen, members),
-            ))
-        }
+        (Verdict::Recover, Ok(chosen)) => voters.map_err(|it| it.to_string()).and_then(|voters| {
+            let id = report.recover(
+                &chosen,
+                (&voters, latest.is_some()),
+                engine(&config, &survey),
+            )?;
+            Ok((id, Action::Recover(chosen, voters)))
+        }),
     };
-    let (id, action) = plan.inspect_err(|_| print(&report.text()))?;
+    let (id, action) = plan.inspect_err(|_| report.print())?;
     match &args.apply {
         None => {
-            print(&format!(
-                "{}\nNext command: {}",
-                report.text(),
-                args.to_apply(&id)
-            ));
+            report.print();
+            print(&format!("Next command: {}", args.to_apply(&id)));
             return Ok(());
         }
         Some(given) if *given != id => {
@@ -203,15 +209,14 @@ fn recover(args: &Args) -> Result<(), Failure> {
         Some(_) => {}
     }
 
+    let voters = match &action {
+        Action::Recover(_, voters) => Some(voters),
+        Action::Follow(_) => None,
+    };
     let check_stopped = |old: Option<&Cluster>| {
         service::check_stopped(args)?;
-        Peers::ask(
-            (args, &config),
-            &survey,
-            None,
-            old.or(source_members.as_ref()),
-        )?
-        .check_stopped(matches!(action, Action::Recover(..)))
+        let known = (latest.as_ref().or(old), voters);
+        Peers::ask((args, &config), &survey, None, known)?.check_stopped(voters.is_some())
     };
     check_stopped(None)?;
     service::create_directories(args, &request.dir)?;
@@ -219,43 +224,45 @@ fn recover(args: &Args) -> Result<(), Failure> {
     let prepare = || -> Result<Record, Failure> {
         durable::write_file(&*request.fs, &begun, args.to_apply(&id).as_bytes(), 0o600)
             .map_err(unusable(&begun))?;
-        let (result, old_members) = match &action {
-            Action::Recover(chosen, members) => {
-                build(args, &config, (&survey, chosen), members, &root)?
+        let (mut result, old_members) = match &action {
+            Action::Recover(chosen, voters) => {
+                build(args, &config, (&survey, chosen), voters, &root)?
             }
             Action::Follow(target) => {
                 let moved_to = moved_to
                     .clone()
                     .or_else(|| Some(report.replaced().to_owned()));
                 follow(&request.fs, &DataDir::new(&root, None), target, moved_to)?;
-                (String::new(), None)
+                (Vec::new(), None)
             }
         };
+        if let (None, Some(old), Some(planned)) = (&latest, &old_members, voters) {
+            let found = Voters::choose(args, &config, Some(old))?;
+            if found.list != planned.list {
+                return Err(format!("the data has the voters {}. List those in --initial-cluster, or add --configured-voters", found.list).into());
+            }
+            result.extend(found.fork_warning);
+        }
         // A large database takes long enough for a member to come back.
         check_stopped(old_members.as_ref())?;
-        Ok(Record {
+        let record = Record {
             id,
             replaced: report.replaced().to_owned(),
-            report: result + &report.after_apply(),
-        })
+            report: report.after_apply(result).to_stored(),
+        };
+        swap.commit(&record)?;
+        Ok(record)
     };
-    let record = match prepare() {
-        Ok(record) => record,
-        Err(error) => {
-            let unchanged = format!("{error}. The member's files are unchanged");
-            return Err(swap
-                .abandon()
-                .map_or_else(
-                    |left| format!("{unchanged}, but {left}"),
-                    |()| unchanged.clone(),
-                )
-                .into());
-        }
-    };
-    (swap.commit(&record).and_then(|()| swap.finish(&record))).map_err(|error| {
-        format!("{error}. The member cannot start until you fix that and repeat this command")
+    let record = prepare().map_err(|error| match swap.pending() {
+        Ok(None) => match swap.abandon() {
+            Ok(()) => format!("{error}. The member's files are unchanged"),
+            Err(left) => format!("{error}. The member's files are unchanged, but {left}"),
+        },
+        _ => format!("{error}. {BLOCKED}"),
     })?;
-    print(&record.report);
+    swap.finish(&record)
+        .map_err(|error| format!("{error}. {BLOCKED}"))?;
+    Lines::from_stored(&record.report).print();
     service::start(args)
 }
 
@@ -283,45 +290,22 @@ fn follow(
     journal.write(fs, dir)
 }
 
-/// The voters of the new cluster: the configured members, except the learners of the `old` one. A standby recovers alone.
-fn members(args: &Args, config: &Config, old: Option<&Cluster>) -> Result<InitialCluster, Failure> {
-    let (listed, own) = (&config.initial_cluster, &config.initial_advertise_peer_urls);
-    let learners = || {
-        old.into_iter()
-            .flat_map(Cluster::members)
-            .filter(|it| it.is_learner)
-    };
-    let is_learner =
-        |urls: &[String]| learners().any(|it| it.peer_urls.iter().any(|url| urls.contains(url)));
-    if args.alone || config.discovery.is_some() || listed.urls(&config.name).is_none_or(is_learner)
-    {
-        return Ok(InitialCluster::single(&config.name, own));
-    }
-    listed.verify(&config.name, own)?;
-    let voters = listed.iter().filter(|(_, urls)| !is_learner(urls));
-    let entries =
-        voters.flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-    Ok(InitialCluster::parse(
-        &entries.collect::<Vec<_>>().join(","),
-    )?)
-}
-
 fn engine(config: &Config, survey: &Survey<'_>) -> EngineKind {
     (config.engine.or(survey.sources[0].engine)).unwrap_or(EngineKind::Btree)
 }
 
-/// Returns the result for the operator, and the old members if the plan could not know them.
+/// Returns the result for the operator, and the old members if the build has replayed them.
 fn build(
     args: &Args,
     config: &Config,
     (survey, chosen): (&Survey<'_>, &Chosen<'_>),
-    members: &InitialCluster,
+    voters: &Voters,
     root: &Path,
-) -> Result<(String, Option<Cluster>), Failure> {
+) -> Result<(Vec<String>, Option<Cluster>), Failure> {
     let revision =
         Bump::from(args.bump_revision).revision(survey.highest_revision(), SystemTime::now())?;
     let new = NewCluster {
-        identity: Identity::new(&config.name, members, &config.initial_cluster_token)?,
+        identity: Identity::new(&config.name, &voters.list, &config.initial_cluster_token)?,
         cluster_id: nonce()?.max(1),
         revision: revision.ok_or("--bump-revision must be positive")?,
         engine: engine(config, survey),
@@ -350,11 +334,5 @@ fn build(
     if built.has_alarm {
         lines.push("Warning: the data has an alarm, which blocks writes until you run `varvectl alarm disarm`.".to_owned());
     }
-    let old_members = built.old_members.filter(|_| chosen.members().is_none());
-    lines.extend(
-        old_members
-            .as_ref()
-            .and_then(|old| report::other_voters(old, members)),
-    );
-    Ok((lines.join("\n") + "\n", old_members))
+    Ok((lines, built.old_members))
 }

@@ -455,7 +455,7 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
     assert_eq!(latest["revision"], expected.revision);
     let choice = format!(", index {}).", latest["index"]);
     assert!(
-        plan.contains(&choice) && plan.contains("Continue above revision"),
+        plan.contains(&choice) && plan.contains("Continue at revision"),
         "{plan}"
     );
     assert!(!member.data_dir.join("member").exists());

@@ -239,6 +239,27 @@ impl Chain {
         Err(failures.swap_remove(0).1)
     }
 
+    /// Like [`fetch_base`](Self::fetch_base), but reads only [`Base::extra`].
+    pub fn fetch_extra(&mut self) -> Result<Option<String>> {
+        let mut failure = None;
+        for (at, BaseObjects { database, state }) in self.bases.iter().enumerate() {
+            let read = |state| self.repository.read_json::<BaseState>(state);
+            match state.as_ref().map(read).transpose() {
+                Ok(state) => {
+                    *self.cursor.get_mut() = Cursor {
+                        base: at,
+                        position: database.name.end,
+                        ..Cursor::default()
+                    };
+                    return Ok(state.map(|state| state.extra));
+                }
+                Err(error) if is_request_failure(&error) => return Err(error),
+                Err(error) => failure = failure.or(Some(error)),
+            }
+        }
+        Err(failure.expect("a chain has a base"))
+    }
+
     /// Returns the next entries, or `None` at the target, a gap or the end of the archive.
     pub fn next_frame(&mut self) -> std::result::Result<Option<Frame>, ArchiveError> {
         loop {

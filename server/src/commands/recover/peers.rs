@@ -5,6 +5,7 @@ use std::fmt;
 use varve_raftnode::membership::Cluster;
 use varve_state::recover::{Chosen, Provenance, Survey};
 
+use super::voters::Voters;
 use super::{Args, Failure};
 use crate::config::Config;
 use crate::peers::cluster_api::Grpc;
@@ -99,22 +100,25 @@ const BESIDE_QUORUM: &str = "Do not start this member yet: it could form a secon
 
 impl Peers {
     /// Asks the members in the settings, in the member's own files, and in `source`, the chosen data's membership, if that
-    /// lists this member. Any other source may be from another cluster.
+    /// lists this member or another of the new `voters`. Any other source may be from another cluster.
     pub(super) fn ask(
         (args, config): (&Args, &Config),
         survey: &Survey<'_>,
         chosen: Option<&Chosen<'_>>,
-        source: Option<&Cluster>,
+        (source, voters): (Option<&Cluster>, Option<&Voters>),
     ) -> Result<Self, Failure> {
-        let mut members = vec![(config.name.clone(), config.peer_urls())];
         let mut seen: BTreeSet<_> = config.peer_urls().into_iter().collect();
+        seen.extend(voters.iter().flat_map(|it| it.own_urls.clone()));
+        let mut members = vec![(config.name.clone(), Vec::from_iter(seen.clone()))];
+        let new_urls = voters.iter().flat_map(|it| it.list.iter());
+        let new_urls: Vec<_> = new_urls.flat_map(|(_, urls)| urls).collect();
         let configured = config
             .initial_cluster
             .iter()
             .map(|(name, urls)| (name.clone(), urls.clone()));
         let lists_it = |it: &&Cluster| {
             let mut urls = it.members().flat_map(|member| &member.peer_urls);
-            urls.any(|url| seen.contains(url))
+            urls.any(|url| seen.contains(url) || new_urls.contains(&url))
         };
         let old = [survey.own_members(), source.filter(lists_it)];
         let stored = old.into_iter().flatten().flat_map(Cluster::members);

@@ -1,14 +1,18 @@
 //! The plan in words. Its ID is a digest of everything that decides the result.
+use std::time::SystemTime;
+
 use indicatif::HumanBytes;
 use sha2::{Digest as _, Sha256};
-use varve_raftnode::membership::Cluster;
+use varve_diagnosis::{LONG_REVISION_EFFECT, LONG_REVISION_REMEDY, REVISION_LIMIT};
 use varve_state::directory::absolute;
-use varve_state::recover::{Chosen, OwnEnd, Source, Survey};
+use varve_state::recover::{Bump, Chosen, OwnEnd, Source, Survey};
 use varve_syntax::shell;
 
 use super::args::Args;
+use super::output::Lines;
 use super::peers::{Peers, State, Target};
-use crate::config::{Config, EngineKind, InitialCluster};
+use super::voters::Voters;
+use crate::config::{Config, EngineKind};
 
 /// Equal IDs do not prove a common history, so only one command that reads all files can compare members safely.
 const COMPARISON: &str = "If one has any files that are not among the sources above, copy its data and WAL directories here, and \
@@ -21,18 +25,9 @@ pub(super) struct Report<'a> {
     survey: &'a Survey<'a>,
     peers: &'a Peers,
     replaced: String,
-    lines: Vec<String>,
+    lines: Lines,
     /// The steps that follow the apply.
     later_steps: Vec<String>,
-}
-
-/// Names and paths come from files and peers, and must not control the terminal.
-pub(super) fn printable(text: &str) -> String {
-    let escape = |c: char| match c {
-        c if c.is_control() && c != '\n' => c.escape_default().to_string(),
-        c => c.to_string(),
-    };
-    text.chars().map(escape).collect()
 }
 
 pub(super) fn over_quota(config: &Config, bytes: u64) -> Option<String> {
@@ -44,39 +39,30 @@ pub(super) fn over_quota(config: &Config, bytes: u64) -> Option<String> {
     ))
 }
 
-fn lists(members: &InitialCluster, urls: &[String]) -> bool {
-    members
-        .iter()
-        .any(|(_, new)| new.iter().any(|url| urls.contains(url)))
-}
-
-/// A warning unless the voters stay the same, because only then do the majorities of both clusters always overlap.
-pub(super) fn other_voters(old: &Cluster, members: &InitialCluster) -> Option<String> {
-    let is_same = old.voters().count() == members.len()
-        && old.voters().all(|it| lists(members, &it.peer_urls));
-    let voters: Vec<_> = old.voters().map(|it| it.peer_urls.join(", ")).collect();
-    (!is_same).then(|| {
-        format!(
-            "Warning: the old cluster had other voters ({}). If they return, both clusters can serve.",
-            voters.join("; ")
-        )
-    })
-}
-
-/// A warning if the new cluster depends on members that the old one did not have, as outdated settings would list them.
-fn unknown_voters(old: &Cluster, members: &InitialCluster) -> Option<String> {
-    let old_urls: Vec<_> = old.members().flat_map(|it| &it.peer_urls).collect();
-    let unknown = members
-        .iter()
-        .filter(|(_, urls)| !urls.iter().any(|url| old_urls.contains(&url)));
-    let names: Vec<_> = unknown.map(|(name, _)| name.as_str()).collect();
-    (members.len() > 1 && 2 * names.len() >= members.len()).then(|| {
-        format!(
-            "Warning: the new cluster has no majority without {}, which the old one did not have. If those machines do not \
-             exist, correct --initial-cluster or add --alone, and print a new plan.",
-            names.join(", ")
-        )
-    })
+/// The new revision. The clock advances until the apply, so these lines are not part of the plan's ID.
+fn revision_lines(bump: Bump, highest: i64) -> Result<Vec<String>, String> {
+    let Some(revision) = bump.revision(highest, SystemTime::now())? else {
+        let line = "Warning: --bump-revision=0 keeps the data's revision and history, so revisions that clients have seen can repeat.";
+        return Ok(vec![line.to_owned()]);
+    };
+    let bound = if bump == Bump::Clock {
+        " or higher"
+    } else {
+        ""
+    };
+    let mut lines = vec![format!(
+        "Continue at revision {revision}{bound}, and compact the history, so that clients resynchronize."
+    )];
+    if highest >= REVISION_LIMIT {
+        lines.push(format!(
+            "Warning: the data already has a revision of over 14 digits, and a recovery cannot lower it. {LONG_REVISION_EFFECT} {LONG_REVISION_REMEDY}"
+        ));
+    } else if revision >= REVISION_LIMIT {
+        lines.push(format!(
+            "Warning: --bump-revision gives a revision of over 14 digits. {LONG_REVISION_EFFECT}"
+        ));
+    }
+    Ok(lines)
 }
 
 impl<'a> Report<'a> {
@@ -88,10 +74,11 @@ impl<'a> Report<'a> {
         peers: &'a Peers,
         replaced: String,
     ) -> Self {
-        let mut lines = vec![format!("Sources of member {}", config.name)];
+        let mut lines = Lines::default();
+        lines.push(&format!("Sources of member {}", config.name));
         for source in &survey.sources {
             let unused = if source.is_allowed { "" } else { " (not used)" };
-            lines.push(format!("  {}{unused}", source.name));
+            lines.push(&format!("  {}{unused}", source.name));
             let time = source.time.iter().map(|time| format!("as of {time}"));
             lines.extend(
                 source
@@ -103,7 +90,7 @@ impl<'a> Report<'a> {
             );
         }
         if !peers.others.is_empty() {
-            lines.push("Other members".to_owned());
+            lines.push("Other members");
             lines.extend(
                 peers
                     .others
@@ -122,25 +109,31 @@ impl<'a> Report<'a> {
         }
     }
 
-    pub(super) fn text(&self) -> String {
-        self.lines.join("\n")
+    pub(super) fn print(&self) {
+        self.lines.print();
     }
 
     pub(super) fn replaced(&self) -> &str {
         &self.replaced
     }
 
-    pub(super) fn after_apply(&self) -> String {
-        let steps = self.later_steps.iter().map(|step| format!("\n  {step}"));
-        format!(
-            "Any old files are in {}.\nNext steps{}",
-            self.replaced_paths(),
-            steps.collect::<String>()
-        )
+    /// What to print after the apply, beginning with `result`.
+    pub(super) fn after_apply(&self, result: Vec<String>) -> Lines {
+        let mut lines = Lines::default();
+        lines.extend(result);
+        lines.push(&format!("Any old files are in {}.", self.replaced_paths()));
+        lines.push("Next steps");
+        lines.extend(self.later_steps.iter().map(|step| format!("  {step}")));
+        lines
     }
 
-    pub(super) fn start_only(&self, result: &str) -> String {
-        format!("{}\n{result} {}", self.text(), self.start())
+    /// Tells an empty member, which needs no plan, that it joins `peer`.
+    pub(super) fn start_only(&mut self, peer: &str, target: &Target) {
+        let (warning, start) = (self.comparison(target), self.start());
+        self.lines.extend(warning);
+        self.lines.push(&format!(
+            "This member is empty, and will now join {peer} and no other cluster. {start}"
+        ));
     }
 
     /// Returns the plan's ID.
@@ -155,11 +148,11 @@ impl<'a> Report<'a> {
         ];
         plan.extend(self.comparison(target));
         plan.extend(self.survey.sources.iter().flat_map(Source::blind_spots));
-        self.add_plan(plan, Vec::new(), "")
+        self.add_plan((plan, Vec::new()), Vec::new(), "")
     }
 
     /// States only positions. Equal IDs and a lower index do not prove that the recovered data includes this member's.
-    pub(super) fn comparison(&self, target: &Target) -> Option<String> {
+    fn comparison(&self, target: &Target) -> Option<String> {
         let OwnEnd {
             cluster_id,
             entry: own,
@@ -201,9 +194,12 @@ impl<'a> Report<'a> {
     pub(super) fn recover(
         &mut self,
         chosen: &Chosen<'_>,
-        members: &InitialCluster,
+        (voters, old_is_known): (&Voters, bool),
         engine: EngineKind,
-    ) -> String {
+    ) -> Result<String, String> {
+        let bump = Bump::from(self.args.bump_revision);
+        let (members, highest) = (&voters.list, self.survey.highest_revision());
+        let unhashed = revision_lines(bump, highest)?;
         let mut plan = vec![
             format!("Use {}.", chosen.describe()),
             "Writes that none of these sources has are lost.".to_owned(),
@@ -224,8 +220,14 @@ impl<'a> Report<'a> {
         plan.push(format!(
             "Create a new cluster with the voters {members}, with the {engine} engine on this member."
         ));
-        let highest = self.survey.highest_revision();
-        plan.push(format!("Continue above revision {highest}, and compact the history, so that clients resynchronize."));
+        plan.extend(voters.notes.clone());
+        plan.extend(voters.fork_warning.clone());
+        if !old_is_known {
+            plan.push(
+                "Only the apply finds out which members the data had, and fails if one is running. Stop any that are not listed here \
+                 for good, or both clusters can serve.".to_owned(),
+            );
+        }
         plan.extend(
             self.config
                 .archive
@@ -233,27 +235,6 @@ impl<'a> Report<'a> {
                 .map(|archive| format!("Supersede any history in {}.", archive.url)),
         );
         plan.extend(over_quota(self.config, chosen.bytes()));
-
-        let old = chosen.members().or(self.survey.own_members());
-        let old_voters = old
-            .into_iter()
-            .flat_map(Cluster::voters)
-            .map(|it| &it.peer_urls);
-        let configured = self.config.initial_cluster.iter().map(|(_, urls)| urls);
-        let drops_members = old_voters
-            .chain(configured)
-            .any(|urls| !lists(members, urls))
-            || self.config.join.is_some() && members.len() == 1;
-        plan.extend(match old {
-            Some(old) => other_voters(old, members),
-            None if drops_members => Some("Warning: the old cluster had other voters. If they return, both clusters can serve.".to_owned()),
-            None => Some(
-                "Only the apply finds out which members the data had, and fails if one is running. Stop any that are not listed here \
-                 for good, or both clusters can serve.".to_owned(),
-            ),
-        });
-
-        plan.extend(old.and_then(|old| unknown_voters(old, members)));
 
         // `--use` may only be meant to skip an unreadable source, so it does not end the comparison.
         let intent = if self.survey.is_deliberate() {
@@ -285,12 +266,7 @@ impl<'a> Report<'a> {
         self.later_steps = vec![self.start()];
         if members.len() > 1 {
             // The other members' settings may be from before this one was added.
-            let url = self
-                .config
-                .peer_urls()
-                .into_iter()
-                .next()
-                .unwrap_or_default();
+            let url = voters.own_urls.first().map_or("", String::as_str);
             let follow = format!("--follow={}", shell::word(url.as_bytes()));
             let recover = match self.args.service {
                 Some(_) => format!("`sudo varve recover --service {follow} --start`"),
@@ -300,7 +276,7 @@ impl<'a> Report<'a> {
                 "On each other member, run {recover} before anything starts it. Without that, old or empty members can form the old cluster again. The new one needs a majority to start."
             ));
         }
-        if drops_members {
+        if voters.drops_members {
             let urls: Vec<_> = self
                 .config
                 .advertise_client_urls
@@ -312,11 +288,16 @@ impl<'a> Report<'a> {
                 shell::word(urls.join(",").as_bytes())
             ));
         }
-        self.add_plan(plan, first, &self.config.initial_cluster_token)
+        Ok(self.add_plan((plan, unhashed), first, &self.config.initial_cluster_token))
     }
 
     /// The peers are not part of the ID, because the first steps stop them.
-    fn add_plan(&mut self, mut plan: Vec<String>, first_steps: Vec<String>, token: &str) -> String {
+    fn add_plan(
+        &mut self,
+        (mut plan, unhashed): (Vec<String>, Vec<String>),
+        first_steps: Vec<String>,
+        token: &str,
+    ) -> String {
         plan.push(format!(
             "Move this member's files to {}.",
             self.replaced_paths()
@@ -327,17 +308,18 @@ impl<'a> Report<'a> {
             .collect();
         let mut words = self.args.words();
         words.retain(|word| word != "--start");
-        let digest = Sha256::digest(format!("{:?}", (sources, &plan, token, words)));
+        let highest = self.survey.highest_revision();
+        let digest = Sha256::digest(format!("{:?}", (sources, &plan, highest, token, words)));
         let id: Vec<_> = digest
             .iter()
             .take(6)
             .map(|byte| format!("{byte:02x}"))
             .collect();
         let id = id.concat();
-        self.lines.push(format!("Plan {id}"));
+        self.lines.push(&format!("Plan {id}"));
         self.lines
-            .extend(plan.iter().map(|line| format!("  {line}")));
-        self.lines.push("Steps".to_owned());
+            .extend(plan.iter().chain(&unhashed).map(|line| format!("  {line}")));
+        self.lines.push("Steps");
         let apply = "Apply the plan with the command below.".to_owned();
         let steps = first_steps.iter().chain([&apply]).chain(&self.later_steps);
         self.lines.extend(

@@ -1,7 +1,10 @@
 //! `varve recover`, with the members' own flags and the commands that it prints.
 mod follow;
+mod lua;
 mod stops;
 mod unserved;
+mod voters;
+mod wording;
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -92,7 +95,7 @@ fn refuses(group: &Group, seat: usize, args: &[&str], cause: &str) -> String {
 #[track_caller]
 fn apply(plan: &str, code: i32) -> String {
     let (_, line) = plan.rsplit_once("Next command: ").expect(plan);
-    let mut shell = Command::new("sh");
+    let mut shell = Command::new("bash");
     shell.args(["-c", &format!(r#"varve() {{ "$VARVE" "$@"; }}; {line}"#)]);
     finish(shell.env("VARVE", binary().path).current_dir("/"), code)
 }
@@ -146,6 +149,10 @@ fn wait_archived(group: &Group, seat: usize) {
             .contains(&expected)
             .then_some(())
     });
+}
+
+fn doctor(group: &Group, seat: usize) -> String {
+    String::from_utf8(group.try_ctl(&[seat], &["doctor"]).stdout).unwrap()
 }
 
 fn snap(group: &Group) -> PathBuf {
@@ -233,31 +240,29 @@ fn the_members_that_only_a_source_knows_are_not_overlooked() {
     let mut group = cluster(3, true, &[]);
     let backup = save(&group);
     wipe(&mut group, 0);
-    // An election's entry must not reach the archive between a plan and its apply.
     group.ctl_at_last(&[1], &["put", "elected", "x"]);
-    // A plan names the timeline that reaches furthest, so neither member may lag.
-    let revision = header(&group, 1, "revision");
-    let archived = format!("\nvarve_archive_restorable_revision {revision}\n");
-    for seat in &group.seats[1..] {
-        wait_for(&archived, || {
-            seat.metrics()?.contains(&archived).then_some(())
-        });
-    }
+    wait_archived(&group, 1);
     // Like the first member of a cluster that has grown.
     let alone = format!("--initial-cluster={}", group.initial_cluster(&[0]));
     let from_backup = [&alone, "--use", text(&backup)];
     refuses(&group, 0, &from_backup, "serves with a quorum");
-    // Unlike the latest state, a rewind stays the same while the cluster runs.
-    let planned = plan(&group, 0, &[&alone, "--to-revision=2"], 0);
-    let refusal = apply(&planned, 1);
-    assert!(refusal.contains("is running; stop it first"), "{refusal}");
+    refuses(
+        &group,
+        0,
+        &[&alone, "--to-revision=2"],
+        "serves with a quorum",
+    );
 
     group.seats[1].stop();
     group.seats[2].stop();
-    let result = apply(&plan(&group, 0, &[&alone], 0), 0);
-    for part in [&group.seats[2].peer_url(), "both clusters can serve"] {
-        assert!(result.contains(part), "{result}");
-    }
+    let planned = plan(&group, 0, &[&alone, "--alone"], 0);
+    let others = planned.lines().find(|it| it.contains("other voters"));
+    let is_named = |seat: usize| {
+        others
+            .expect(&planned)
+            .contains(&group.seats[seat].peer_url())
+    };
+    assert_eq!([0, 1, 2].map(is_named), [false, true, true], "{planned}");
 }
 
 #[test]

@@ -72,11 +72,12 @@ fn it_remembers_the_voters_that_its_settings_lack() {
         group.initial_cluster(&[0]),
         group.seats[0].address
     );
-    let first = plan(&group, 0, &[&outdated], 0);
-    assert!(first.contains("no majority without x, y"), "{first}");
-    apply(&first, 0);
+    apply(&plan(&group, 0, &[&outdated, "--configured-voters"], 0), 0);
     // The second one inherits them.
-    apply(&plan(&group, 0, &[&outdated], 0), 0);
+    let second = plan(&group, 0, &[&outdated], 0);
+    let voters = format!("the voters {},", group.initial_cluster(&all(&group)));
+    assert!(second.contains(&voters), "{second}");
+    apply(&second, 0);
     for seat in [1, 2] {
         group.start(seat, &all(&group), "new");
     }
