@@ -183,7 +183,7 @@ fn a_frozen_endpoint_is_not_tried_twice() {
     let recording = Recording::start(listener, None);
     let servers = cluster_where_b_advertises(&url);
     let ctl = Ctl::at(&format!("{},{url}", endpoint(&servers[0])));
-    let run = ctl.run(&["load", "--cluster"]);
+    let run = ctl.run(&["load", "--cluster", "--dial-timeout=10s"]);
     assert!(
         run.code == Some(1) && run.err.contains("timed out"),
         "{run:?}"
@@ -254,9 +254,7 @@ fn a_url_that_serves_only_grpc_is_identified_before_the_login() {
     Recording::start_for_grpc(own, &servers[1]);
     Ctl::at(&endpoint(&other)).enable_auth("app");
     at(&servers[..1]).enable_auth("app");
-    let top = at(&servers[..1])
-        .user("root")
-        .json(&[TOP[0], TOP[1], "--dial-timeout=5s"]);
+    let top = at(&servers[..1]).user("root").json(&TOP);
     let b = top["members"]
         .as_array()
         .unwrap()
@@ -289,7 +287,7 @@ fn every_tool_reports_a_second_url_that_leads_to_another_cluster() {
     let console = Console::start(&ctl, &dir.path().join("console"));
     console.wait_for_page("", |html| html.contains(finding));
     for args in [&["doctor"][..], &TOP] {
-        let run = ctl.run(&[args, &["--dial-timeout=5s"]].concat());
+        let run = ctl.run(args);
         assert!(run.out.contains("leads to a different cluster"), "{run:?}");
     }
 }
