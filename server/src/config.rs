@@ -209,6 +209,8 @@ pub struct Config {
     pub max_learners: usize,
     /// Whether to force a new single-member cluster from the existing data directory.
     pub force_new_cluster: bool,
+    /// What a force that removes other voters adds to the revision. With `None`, the clock decides.
+    pub bump_revision: Option<u64>,
     /// Authentication settings.
     pub auth: AuthConfig,
     /// Which features are on.

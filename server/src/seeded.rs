@@ -16,6 +16,8 @@ pub enum RecoveryBug {
     ForceNotRecorded,
     /// Rule 2: `--force-new-cluster` acts beside a running member that has removed this one.
     ForceBesideRemover,
+    /// `--force-new-cluster` removes voters without a bump, and so reuses the revisions of their writes.
+    ForceKeepsRevision,
     /// Rule 1: a member that started with an empty log votes before it has caught up.
     EmptyMemberVotes,
     /// Rule 2: a restored member starts beside the cluster that it replaces.

@@ -8,6 +8,7 @@ pub(crate) mod bootstrap;
 pub(crate) mod discovery;
 pub(crate) mod dry_run;
 pub(crate) mod enroll;
+mod force;
 pub(crate) mod host;
 pub(crate) mod join;
 mod log;

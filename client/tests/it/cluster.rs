@@ -256,6 +256,10 @@ impl Cluster {
         );
         self.flags
             .extend(["--force-new-cluster".to_owned(), listen]);
+        // Watches continue only if the history stays, as it does in etcd.
+        if self.program == varve() {
+            self.flags.push("--bump-revision=0".to_owned());
+        }
         self.restart(member);
         self.answers(member).await;
     }

@@ -43,6 +43,7 @@ struct Toy {
     has_slow_wal: AtomicBool,
     is_outvoted: AtomicBool,
     rejected: Mutex<Vec<u64>>,
+    bumped: Mutex<Option<i64>>,
     hashes: AtomicU64,
 }
 
@@ -61,6 +62,10 @@ impl Source for Arc<Toy> {
 
     fn rejected_members(&self) -> Vec<u64> {
         self.rejected.lock().clone()
+    }
+
+    fn bumped_revision(&self) -> Option<i64> {
+        *self.bumped.lock()
     }
 
     fn is_durable(&self, _: u64) -> bool {

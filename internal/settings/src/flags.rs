@@ -334,6 +334,9 @@ settings! {
         /// Remove all other members and start a single-member cluster from this data directory, to recover from quorum
         /// loss. Refused while the others have a quorum, and if repeated after members have joined
         force_new_cluster: bool = "false", BOOL;
+        /// If --force-new-cluster removes other voters, add this to the revision and compact all earlier ones; 0 = keep
+        /// the revision and the history, as etcd does (default: continue at a revision that the clock gives)
+        bump_revision: u64, uint("N"), varve_only();
         /// Disable fsync. A power failure or OS crash can lose data
         unsafe_no_fsync: bool = "false", BOOL;
     }

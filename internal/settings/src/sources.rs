@@ -66,10 +66,11 @@ pub struct Repeatable {
     pub variables: Vec<(String, String)>,
 }
 
-/// Omits `force-new-cluster`, credentials, and the variables that are not settings, which can be another program's secrets.
+/// Omits the settings of a force, credentials, and the variables that are not settings, which can be another program's secrets.
 pub fn repeatable(args: &[String], variables: &[(String, String)]) -> Repeatable {
-    const OMITTED: [&str; 4] = [
+    const OMITTED: [&str; 5] = [
         "force-new-cluster",
+        "bump-revision",
         "discovery-user",
         "discovery-password",
         "version",

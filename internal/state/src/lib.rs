@@ -12,6 +12,7 @@ mod archive_replay;
 pub mod database;
 pub mod directory;
 pub mod evidence;
+pub mod forced;
 mod initial_cluster;
 pub mod layout;
 pub mod log_check;

@@ -6,6 +6,7 @@
 //! `CreateConfigChangeEnts`).
 use std::collections::{BTreeMap, BTreeSet};
 
+use bytes::Bytes;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{
     ConfChange, ConfChangeType, ConfChangeV2, ConfState, Entry, EntryType, HardState,
@@ -28,7 +29,20 @@ impl Bootstrapped {
     /// # Errors
     /// The WAL could not be written, or a conf change could not be decoded.
     pub fn force_new_cluster(&mut self, own: &Member) -> Result<BTreeSet<u64>> {
-        let last = self.last_index();
+        self.force_new_cluster_with(own, None)
+    }
+
+    /// Whether [`force_new_cluster`](Self::force_new_cluster) would remove a voter.
+    ///
+    /// # Errors
+    /// A conf change could not be decoded.
+    pub fn has_other_voters(&self) -> Result<bool> {
+        let mut members = self.latest_members()?.into_iter();
+        Ok(members.any(|(id, is_learner)| id != self.node_id && !is_learner))
+    }
+
+    /// The members after the log's last entry.
+    fn latest_members(&self) -> Result<Members> {
         let mut members = members_of(&self.conf_state);
         for entry in &self.conf_changes_where(|e| Some(e.index) > self.configured_at) {
             follow(&mut members, entry).map_err(|source| Error::ConfChange {
@@ -37,7 +51,23 @@ impl Bootstrapped {
                 source,
             })?;
         }
-        let changes = changes_to_alone(&members, self.node_id, own);
+        Ok(members)
+    }
+
+    /// Like [`force_new_cluster`](Self::force_new_cluster), and stores `context` in each removal. Applying ignores it.
+    ///
+    /// # Errors
+    /// The same.
+    pub fn force_new_cluster_with(
+        &mut self,
+        own: &Member,
+        context: Option<&Bytes>,
+    ) -> Result<BTreeSet<u64>> {
+        let (last, members) = (self.last_index(), self.latest_members()?);
+        let mut changes = changes_to_alone(&members, self.node_id, own);
+        for removal in changes.iter_mut().filter(|it| it.node_id != self.node_id) {
+            removal.context = context.cloned();
+        }
         let removed = members.into_keys().filter(|id| *id != self.node_id);
         let removed: BTreeSet<u64> = removed.collect();
         let mut state = HardState {

@@ -277,6 +277,7 @@ pub(crate) fn build(
         strict_reconfig_check: flags.strict_reconfig_check(),
         max_learners: flags.max_learners(),
         force_new_cluster: flags.force_new_cluster(),
+        bump_revision: flags.bump_revision,
         auth,
         corruption: features.corruption,
         lease_checkpoints: features.lease_checkpoints,

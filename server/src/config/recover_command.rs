@@ -109,7 +109,7 @@ mod tests {
         ];
         assert_eq!(
             command(
-                "-name a --force-new-cluster --auto-rejoin --discovery-password secret",
+                "-name a --force-new-cluster --bump-revision=0 --auto-rejoin --discovery-password secret",
                 &variables
             ),
             "cd '/a b' && export ETCD_DATA_DIR='$d' && varve recover --name=a --auto-rejoin=true"

@@ -10,7 +10,7 @@ use varve_archive::{Checkpoint, Clock, PendingDatabase, Recorder, Source};
 use varve_machine::apply::Image;
 use varve_machine::apply::v2_store::V2View;
 use varve_machine::propose::Proposal;
-use varve_mvcc::store::Store;
+use varve_mvcc::store::{RangeOptions, Store};
 use varve_proto::raftpb::{Entry, Snapshot};
 use varve_raftnode::{
     CommitLimit, Fatal, Node, PendingExport, PendingSnapshot, Published, Reconfigure, StateExport,
@@ -137,6 +137,12 @@ impl Source for MemberSource {
 
     fn rejected_members(&self) -> Vec<u64> {
         self.fence.rejected_members()
+    }
+
+    fn bumped_revision(&self) -> Option<i64> {
+        // A bump writes the only rows that have no key.
+        let found = self.tap.store.read_ahead().locate(&RangeOptions::default());
+        Some(found.ok()?.revisions.first()?.main)
     }
 
     fn is_durable(&self, index: u64) -> bool {

@@ -16,6 +16,7 @@ use varve_mvcc::store::{Store, StoreOptions};
 use varve_raftnode::{Bootstrapped, Node, NodeConfig, RequestIds, StateMachine};
 use varve_state::StartAdvice as _;
 use varve_state::database::Database;
+use varve_state::recover::Bump;
 
 use super::bootstrap::{self, Opening};
 use super::host::MemberHost;
@@ -105,19 +106,22 @@ impl Parts {
         };
         let database = repair.database()?;
         config.engine = Some(database.kind);
-        let opened = bootstrap::open(&Opening {
-            fs,
-            dir,
-            config: &config,
-            database: &database,
-            wal: repair.wal,
-            first: &|| match first {
-                Some(first) => Ok(first.clone()),
-                None => network
-                    .block_on(discovery::first_start(&config, client))
-                    .map_err(explain),
-            },
-        })?;
+        let open = |config: &Config| {
+            bootstrap::open(&Opening {
+                fs,
+                dir,
+                config,
+                database: &database,
+                wal: repair.wal,
+                first: &|| match first {
+                    Some(first) => Ok(first.clone()),
+                    None => network
+                        .block_on(discovery::first_start(config, client))
+                        .map_err(explain),
+                },
+            })
+        };
+        let opened = open(&config)?;
         let ask = || network.block_on(release::ask_peers(repair.config, &opened, client));
         release::settle(&mut config, &opened, &ask)?;
         log::configuration(&config, !opened.plan.boot.is_new);
@@ -126,7 +130,18 @@ impl Parts {
         let mut options = store_options(&config, &metrics);
         tune(&mut backend, &mut options);
         let is_stamped = opened.is_stamped;
-        let stored = Stored::open(opened, &config, backend, options)?;
+        let mut stored = Stored::open(opened, &config, backend.clone(), options.clone())?;
+        if stored.pending_bump != Bump::Off {
+            // A forced start waits for none of them.
+            let unlisted_voters = stored.unlisted_voters.clone();
+            stored.complete_force(&config, database.clone())?;
+            let config = Config {
+                force_new_cluster: false,
+                ..config.clone()
+            };
+            stored = Stored::open(open(&config)?, &config, backend, options)?;
+            stored.unlisted_voters = unlisted_voters;
+        }
         if let Some(threshold) = config.bootstrap_defrag_bytes {
             give_back_unused(&stored.store, threshold)?;
         }

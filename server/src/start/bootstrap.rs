@@ -8,19 +8,19 @@ use std::sync::Arc;
 use varve_backend::Engine;
 use varve_backend_btree::FreelistType;
 use varve_machine::StartError;
-use varve_machine::apply::conf_change::preview;
 use varve_machine::fingerprint::Fingerprint;
 use varve_raftnode::Bootstrapped;
-use varve_raftnode::membership::{Cluster, Member};
+use varve_raftnode::membership::Member;
 use varve_state::database::{Database, EngineOptions, consistent_index};
 use varve_state::directory::plan::Plan;
 use varve_state::layout::DataDir;
-use varve_state::stored_log::{is_conf_change, open_wal, v2_store};
+use varve_state::stored_log::open_wal;
 use varve_vfs::DynFs;
 use varve_wal::WalOptions;
 
 use crate::config::{Config, FreelistKind};
 use crate::seeded::RecoveryBug;
+use crate::start::force::Intent;
 use crate::start::join::FirstStart;
 
 /// An opened data directory.
@@ -32,6 +32,8 @@ pub(crate) struct Opened {
     pub(crate) remotes: Vec<Member>,
     /// Whether the database has a fingerprint, so that no other program and no peer wrote it last.
     pub(crate) is_stamped: bool,
+    /// A force that was interrupted before its bump.
+    pub(super) unfinished_force: Option<Intent>,
 }
 
 /// What a data directory is opened with.
@@ -81,50 +83,16 @@ pub(super) fn open_with(
     if let Some(tail) = boot.torn_tail.as_ref().filter(|tail| tail.has_commit) {
         tracing::warn!("{tail}");
     }
+    let intent = Intent::find(&boot);
     let plan = Plan::new(dir, database, Arc::clone(&engine), fingerprint, boot)?;
     Ok(Opened {
         is_stamped: is_stamped && plan.received.is_none(),
+        // A database that is past the intent has the bump.
+        unfinished_force: intent.filter(|_| plan.shortened_to.is_none()),
         plan,
         own: engine,
         remotes,
     })
-}
-
-/// Makes this member the only one of its cluster: the others' removals enter its log as committed.
-pub(super) fn force_new_cluster(
-    boot: &mut Bootstrapped,
-    config: &Config,
-) -> Result<(), StartError> {
-    let urls = &config.initial_advertise_peer_urls;
-    let mut peer_urls: Vec<_> = urls.iter().map(ToString::to_string).collect();
-    // A v2 backup has a new member ID, and lists the old member. Adding this one under the same URL would be rejected.
-    let listed = Cluster::from_v2(&v2_store(boot)?, 0, 0).unwrap_or_else(|_| Cluster::new(0, 0));
-    let listed = preview(listed, &boot.conf_changes_where(is_conf_change), None);
-    let is_taken = |url: &String| listed.members().any(|m| m.peer_urls.contains(url));
-    if listed.member(boot.node_id).is_none() && peer_urls.iter().any(is_taken) {
-        // etcd always uses the first of these.
-        let mut spare = (2380..u16::MAX).map(|port| format!("http://localhost:{port}"));
-        peer_urls = Vec::from_iter(spare.find(|url| !is_taken(url)));
-        tracing::warn!(
-            peer_url = peer_urls.join(","),
-            "a former member has this member's peer URL, so it is listed under another; correct that with `varvectl member update`"
-        );
-    }
-    let own = Member {
-        id: boot.node_id,
-        peer_urls,
-        name: config.name.clone(),
-        ..Member::default()
-    };
-    let removed = boot.force_new_cluster(&own)?;
-    let removed: Vec<String> = removed.iter().map(|id| format!("{id:x}")).collect();
-    tracing::warn!(
-        local_member_id = %format_args!("{:x}", boot.node_id),
-        cluster_id = %format_args!("{:x}", boot.cluster_id),
-        removed = removed.join(","),
-        "forced a new single-member cluster"
-    );
-    Ok(())
 }
 
 /// Makes the log of a member that starts for the first time.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use parking_lot::RwLock;
 use varve_backend::{Backend, BackendOptions};
-use varve_machine::apply::conf_change::Verdicts;
+use varve_machine::apply::conf_change::{Verdicts, learner_count};
 use varve_machine::apply::reconcile::Membership;
 use varve_machine::apply::stored_cluster::ClusterView;
 use varve_machine::apply::stored_versions::Storage;
@@ -19,11 +19,13 @@ use varve_machine::{Seeded, StartError};
 use varve_mvcc::schema;
 use varve_mvcc::store::{Store, StoreOptions};
 use varve_raftnode::Bootstrapped;
-use varve_raftnode::membership::Member;
+use varve_raftnode::membership::{Cluster, Member};
 use varve_state::database::{Database, consistent_index};
 pub(crate) use varve_state::directory::plan::refuse_removed;
 use varve_state::directory::plan::{Plan, Policy};
+use varve_state::forced::Forced;
 use varve_state::layout::DataDir;
+use varve_state::recover::Bump;
 use varve_v2store::Store as V2Store;
 
 use crate::config::{Config, EngineKind};
@@ -33,7 +35,9 @@ use crate::member::events::AppliedObserver;
 use crate::member::fence::Fence;
 use crate::observe::metrics::Metrics;
 use crate::peers::links::MemberLinks;
-use crate::start::bootstrap::{Opened, force_new_cluster};
+use crate::runtime::system_time;
+use crate::start::bootstrap::Opened;
+use crate::start::force;
 
 /// A store and the log that goes with it.
 pub(crate) struct Stored {
@@ -47,6 +51,8 @@ pub(crate) struct Stored {
     /// IDs that the files or the joined cluster prove to have been members.
     pub(crate) known_members: BTreeSet<u64>,
     pub(crate) unlisted_voters: UnlistedVoters,
+    /// Unless this is off, the member may not run before [`Self::complete_force`].
+    pub(super) pending_bump: Bump,
     v2: V2Store,
 }
 
@@ -72,9 +78,13 @@ impl Stored {
         options: StoreOptions,
     ) -> Result<Self, StartError> {
         let Opened {
-            plan, own, remotes, ..
+            plan,
+            own,
+            remotes,
+            unfinished_force,
+            ..
         } = opened;
-        let is_forced = config.force_new_cluster && !plan.boot.is_new;
+        let is_forced = config.force_new_cluster && !plan.boot.is_new || unfinished_force.is_some();
         let admitted = plan.admit(Policy {
             compat: config.compat,
             is_forced,
@@ -142,9 +152,11 @@ impl Stored {
         let membership = records.into_membership(&conf_state);
         boot.set_configuration(durable_index, conf_state);
         // Last, because it appends to the WAL.
-        if is_forced {
-            force_new_cluster(&mut boot, config)?;
-        }
+        let pending_bump = if is_forced {
+            force::remove_others(&mut boot, (&store, durable_index), config, unfinished_force)?
+        } else {
+            Bump::Off
+        };
         Ok(Self {
             store,
             boot,
@@ -153,8 +165,37 @@ impl Stored {
             membership,
             known_members,
             unlisted_voters,
+            pending_bump,
             v2,
         })
+    }
+
+    /// Applies the log, bumps the revision and closes the files.
+    pub(super) fn complete_force(
+        self,
+        config: &Config,
+        database: Database,
+    ) -> Result<(), StartError> {
+        let (known, limit) = (self.known_members, config.max_learners);
+        let forced = Forced {
+            database,
+            store: self.store,
+            applied: self.durable_index,
+            boot: self.boot,
+            v2: self.v2,
+            membership: self.membership,
+            // As a member decides that reaches no peer.
+            verdicts: Box::new(move |_, id, cluster: &Cluster| {
+                known.contains(&id) || learner_count(cluster) < limit
+            }),
+            local: local_options(config, Arc::new(|| system_time().into())),
+        };
+        let revision = forced.bump(self.pending_bump, system_time())?;
+        tracing::warn!(
+            revision,
+            "bumped the revision and compacted all earlier ones, because the removed voters may have had later writes"
+        );
+        Ok(())
     }
 }
 
@@ -213,14 +254,8 @@ pub(crate) fn assemble(
         database: Box::new(database),
         seeded,
     };
-    let local = LocalOptions {
-        clock,
-        compat: config.compat,
-        persist_lease_checkpoints: config.lease_checkpoints.persist,
-        quota_bytes: config.quota_bytes(),
-    };
     let adds_voters = membership.adds_voters;
-    let mut applier = Applier::new(parts, membership, local);
+    let mut applier = Applier::new(parts, membership, local_options(config, clock));
     if adds_voters {
         // A snapshot makes the correction final, so a quorum of the corrected voters must first commit an entry.
         applier.defer_snapshot(boot.last_index() + 1);
@@ -239,6 +274,15 @@ pub(crate) fn assemble(
         pins,
         fence,
     })
+}
+
+fn local_options(config: &Config, clock: WallClock) -> LocalOptions {
+    LocalOptions {
+        clock,
+        compat: config.compat,
+        persist_lease_checkpoints: config.lease_checkpoints.persist,
+        quota_bytes: config.quota_bytes(),
+    }
 }
 
 /// Says what a large quota means, which depends on the engine.

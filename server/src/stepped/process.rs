@@ -41,6 +41,7 @@ pub struct Flags {
     pub wal_dir: Option<PathBuf>,
     pub auto_rejoin: bool,
     pub force_new_cluster: bool,
+    pub bump_revision: Option<u64>,
     /// Peer URLs, at which the simulator also serves the client API.
     #[doc(hidden)]
     pub join: String,
@@ -135,6 +136,7 @@ impl Process {
             wal_dir: flags.wal_dir.clone(),
             auto_rejoin: flags.auto_rejoin,
             force_new_cluster: flags.force_new_cluster,
+            bump_revision: flags.bump_revision,
             ..open::config(&settings)?
         };
         Ok(Self {

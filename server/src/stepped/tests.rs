@@ -22,6 +22,7 @@ use varve_vfs::SimFs;
 use super::*;
 use crate::config::{CompatVersion, EngineKind};
 
+mod forced;
 mod mock_peers;
 mod repair;
 mod same_log;

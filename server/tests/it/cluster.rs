@@ -18,6 +18,7 @@ mod downgrade;
 mod engines;
 mod failover;
 mod faults;
+mod forced;
 mod founder;
 mod full_disk;
 mod given_up;

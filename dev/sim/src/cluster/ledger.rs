@@ -151,9 +151,8 @@ impl Ledger {
                         format!("revision {next} changed nothing"),
                     ));
                 }
-                later => self
-                    .history
-                    .bump_to(later.map_or(store.revision(), |event| event.revision() - 1)),
+                Some(later) => self.history.bump_to(later.revision() - 1),
+                None => self.history.bump_to(unchanged_until(store, next)?),
             }
         }
         Ok(())
@@ -421,6 +420,25 @@ fn changes(store: &Store, revision: i64) -> Result<Vec<Event>, Violation> {
         });
     }
     Ok(events)
+}
+
+/// The last revision before the store's first change from `revision` on.
+fn unchanged_until(store: &Store, revision: i64) -> Result<i64, Violation> {
+    let rows = KeyRange {
+        start: Bytes::copy_from_slice(&revision.to_be_bytes()),
+        end: None,
+    };
+    let view = store.backend().view();
+    let mut scan = view
+        .scan(schema::KEY, &rows, Direction::Forward)
+        .map_err(unreadable)?;
+    while let Some((key, value)) = scan.next().map_err(unreadable)? {
+        // A bump's row is empty.
+        if !value.is_empty() {
+            return Ok(RowKey::decode(&key).map_err(unreadable)?.revision.main - 1);
+        }
+    }
+    Ok(store.revision())
 }
 
 fn checksum_of(entry: &Entry) -> u64 {

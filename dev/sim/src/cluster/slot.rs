@@ -138,6 +138,8 @@ impl Slot {
         (flags.initial_cluster, flags.initial_cluster_is_new) =
             (initial_cluster(1..=settings.members), true);
         flags.initial_cluster_token = settings.token.into();
+        // More than a run writes.
+        flags.bump_revision = Some(1_000_000);
         (flags.auto_rejoin, flags.wal_dir) =
             (settings.auto_rejoin, settings.wal_dir.map(Into::into));
         Self {

@@ -69,6 +69,7 @@ bugs! {
     a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
     a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 20, "state machine safety:";
     a_force_beside_the_member_that_removed_it: ForceBesideRemover, Recovery, 9, "forced beside the member";
+    a_force_that_keeps_the_revision: ForceKeepsRevision, Recovery, 9, "can repeat a revision";
     a_wiped_member_that_votes: EmptyMemberVotes, Recovery, 1, "state machine safety:";
     a_restore_beside_the_old_cluster: RestoreBesideCluster, Recovery, 5, "no client wrote this value";
     a_permanent_finding: FindingIsPermanent, Recovery, 55, "intact files";

@@ -90,6 +90,28 @@ fn a_rolled_back_directory_supersedes_the_longer_history() {
 }
 
 #[test]
+fn only_the_first_timeline_after_a_bump_supersedes_the_other_members() {
+    let site = Site::new();
+    let (forced, removed) = (site.fresh("ab"), site.fresh("ab"));
+    removed.write("c");
+    let start = |dir, letters| {
+        let member = site.start(dir, "");
+        *member.toy.bumped.lock() = Some(4);
+        member.write(letters);
+        member.idle(2);
+        member
+    };
+    let mut dir = forced.copy();
+    dir.entries.extend(["X", "Y"].map(str::to_owned));
+    let forced = start(dir, "Z");
+    assert_eq!(site.latest(), "abXYZ");
+
+    removed.idle(2);
+    start(forced.copy(), "W");
+    site.assert_fails(Target::Latest, AMBIGUOUS);
+}
+
+#[test]
 fn a_drill_never_replaces_a_running_cluster_even_an_idle_one() {
     for is_copy in [false, true] {
         let mut site = Site::new();

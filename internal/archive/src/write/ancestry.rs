@@ -40,7 +40,13 @@ impl Discovery {
             .check(&context.repository, &context.timeline, &timelines)?;
         context.inherit_verdict()?;
         let (mut manifest, archived) = discover(context, started, &timelines)?;
-        supersede_rejected(context, &mut manifest, &timelines)?;
+        if follows_override(context, &manifest, &timelines)
+            || follows_bump(context, &manifest, &timelines)
+        {
+            let histories = group(&context.repository, &timelines)?;
+            let replaced = leading_of_cluster(&histories, manifest.writer.cluster_id);
+            manifest.supersedes.extend(replaced);
+        }
         let ahead = timelines.iter().filter(|timeline| {
             timeline.cluster_id() == Some(manifest.writer.cluster_id)
                 && timeline.tip.index > started.position.index
@@ -172,25 +178,25 @@ fn discover(
     Ok((manifest, archived))
 }
 
-/// Makes the first timeline after an override replace the cluster's histories, which a forced member may be behind.
+/// Whether this is the first timeline after an override. It replaces the cluster's histories, which the member may be behind.
 ///
 /// Later timelines do not repeat that, because a branch that has continued since has writes that no operator has rejected.
-fn supersede_rejected(
-    context: &Context,
-    manifest: &mut Manifest,
-    timelines: &[Arc<Timeline>],
-) -> Result<()> {
+fn follows_override(context: &Context, manifest: &Manifest, timelines: &[Arc<Timeline>]) -> bool {
     let parent = manifest.parent.as_ref().filter(|parent| !parent.restored);
     let parent = parent.and_then(|parent| predecessors(timelines, &parent.timeline).next());
     let reported = parent.and_then(|parent| parent.manifest.as_ref());
     let is_reported = |id: &u64| reported.is_some_and(|it| it.rejected.contains(id));
-    if context.source.rejected_members().iter().all(is_reported) {
-        return Ok(());
-    }
-    let histories = group(&context.repository, timelines)?;
-    let replaced = leading_of_cluster(&histories, manifest.writer.cluster_id);
-    manifest.supersedes.extend(replaced);
-    Ok(())
+    !context.source.rejected_members().iter().all(is_reported)
+}
+
+/// Like [`follows_override`], for a bump. A forced member keeps its cluster ID, but no entry links it to the old history.
+fn follows_bump(context: &Context, manifest: &Manifest, timelines: &[Arc<Timeline>]) -> bool {
+    let Some(bumped) = context.source.bumped_revision() else {
+        return false;
+    };
+    !timelines.iter().any(|timeline| {
+        timeline.cluster_id() == Some(manifest.writer.cluster_id) && timeline.tip.revision >= bumped
+    })
 }
 
 /// The timelines with this cluster ID that reach the tip of a history, and their progress.

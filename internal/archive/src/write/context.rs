@@ -54,6 +54,11 @@ pub trait Source: fmt::Debug + Send + Sync {
         Vec::new()
     }
 
+    /// The revision that the newest forced start or restore in the member's history has skipped to.
+    fn bumped_revision(&self) -> Option<i64> {
+        None
+    }
+
     /// Whether the WAL has the applied entry at `index`. A member with a slow disk applies entries before that.
     fn is_durable(&self, _index: u64) -> bool {
         true

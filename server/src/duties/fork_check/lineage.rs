@@ -37,6 +37,7 @@
 //! - A restored member loses the evidence of its restore if it starts without a fingerprint after its first WAL segment
 //!   and the restore's `.snap` file were purged. The latter is enough if etcd began its WAL. A quorum can then outvote
 //!   it, unless its revision is higher.
+//! - A restored member's lineage is unknown if it is forced with a bump before its first request.
 //! - Once a forced member has restarted without the flag, an old member that it never listed can overwrite it before its
 //!   second voter has started, or stop it with `updates the unknown member`.
 use varve_state::evidence::LogScan;

@@ -26,9 +26,9 @@ use crate::stepped::{Member, Settings, open};
 
 /// The test acts as this member.
 const LEADER: u64 = 2;
-const TERM: u64 = 2;
+pub(super) const TERM: u64 = 2;
 
-struct Discard;
+pub(super) struct Discard;
 
 impl Transport for Discard {
     fn send(&self, _: Vec<Message>) {}
@@ -45,7 +45,7 @@ fn peer(id: u64, port: u64, is_learner: bool) -> Peer {
     }
 }
 
-fn follower() -> Settings {
+pub(super) fn follower() -> Settings {
     Settings {
         cluster_id: cluster_id(1..=2),
         initial: vec![peer(1, 1, false), peer(2, 2, false)],
@@ -75,7 +75,7 @@ fn start(fs: &SimFs, engine: EngineKind, compats: &[CompatVersion], rng: &mut Rn
 }
 
 /// A new member accepts a leader without a proof only if it has elected it.
-fn vote(member: &mut Member) {
+pub(super) fn vote(member: &mut Member) {
     let request = Message {
         index: 2,
         log_term: 1,
@@ -84,7 +84,7 @@ fn vote(member: &mut Member) {
     receive(member, MessageType::MsgVote, request);
 }
 
-fn receive(member: &mut Member, kind: MessageType, message: Message) {
+pub(super) fn receive(member: &mut Member, kind: MessageType, message: Message) {
     let message = Message {
         r#type: kind.into(),
         from: LEADER,
@@ -141,7 +141,7 @@ fn state(member: &Member) -> (Cluster, Vec<(Bytes, Bytes)>) {
     (member.core().cluster().read().clone(), rows)
 }
 
-fn v2_put(id: u64, path: &str, value: &str) -> Vec<u8> {
+pub(super) fn v2_put(id: u64, path: &str, value: &str) -> Vec<u8> {
     let (method, path, value) = ("PUT".into(), path.into(), value.into());
     varve_v2store::Request {
         id,

@@ -158,8 +158,8 @@ fn a_member_that_is_repaired_at_once_withdraws_its_earlier_bases() {
     assert!(error.contains("differed from a quorum's"), "{error}");
 }
 
-/// Every member archives, and the operator keeps the data of member 2 by calling `keep`.
-fn check_override(keep: impl FnOnce(&mut Group)) {
+/// Every member archives, and the operator keeps the data of member 2 by calling `keep`, which leads to `revision`.
+fn check_override(revision: u64, keep: impl FnOnce(&mut Group)) {
     let archive = scratch();
     let url = url_of(&archive);
     let mut group = forged(&url, &["--auto-repair=false"]);
@@ -174,23 +174,24 @@ fn check_override(keep: impl FnOnce(&mut Group)) {
     assert_eq!(restore(&url, &[]).unwrap(), RIGHT);
 
     keep(&mut group);
-    wait_verified(&group, 2, 2);
+    wait_verified(&group, 2, revision);
+    let to_revision = format!("--to-revision={revision}");
     for is_restarted in [false, true] {
         if is_restarted {
             group.seats[2].stop();
             group.restart(2);
             group.ctl_at_last(&[2], &["put", "later", "x"]);
-            wait_verified(&group, 2, 3);
+            wait_verified(&group, 2, revision + 1);
         }
         assert_eq!(restore(&url, &[]).unwrap(), WRONG);
-        assert_eq!(restore(&url, &["--to-revision=2"]).unwrap(), WRONG);
+        assert_eq!(restore(&url, &[&to_revision]).unwrap(), WRONG);
         utl(&[], &["archive", "verify", "--from", &url]).unwrap();
     }
 }
 
 #[test]
 fn removing_the_other_voters_withdraws_their_bases() {
-    check_override(|group| {
+    check_override(2, |group| {
         for seat in [0, 1] {
             let id = group.id(1, seat);
             wait_for("the removal", || {
@@ -204,13 +205,14 @@ fn removing_the_other_voters_withdraws_their_bases() {
 
 #[test]
 fn forcing_an_outvoted_member_withdraws_the_other_bases() {
-    check_override(|group| {
+    check_override(102, |group| {
         // The others archive a write that the forced member lacks.
         group.seats[2].stop();
         group.ctl_at_last(&[0], &["put", "rejected", "x"]);
         wait_verified(group, 0, 3);
         group.seats[0].kill();
         group.seats[1].kill();
+        group.seats[2].flags.push("--bump-revision=100".to_owned());
         group.seats[2].flags.push("--force-new-cluster".to_owned());
         group.restart(2);
         group.seats[2].flags.pop();

@@ -294,7 +294,8 @@ fn a_forced_outvoted_member_passes_its_data_on_and_never_replays_the_log() {
     for seat in [0, 1, 2] {
         group.seats[seat].kill();
     }
-    group.seats[2].flags.push("--force-new-cluster".into());
+    // A bump would have the same effects, even without an override.
+    group.seats[2].flags = vec!["--force-new-cluster".into(), "--bump-revision=0".into()];
     group.restart(2);
     let joiner = group.add_seat(binary());
     let url = group.seats[joiner].peer_url();
@@ -305,7 +306,7 @@ fn a_forced_outvoted_member_passes_its_data_on_and_never_replays_the_log() {
 
     group.seats[joiner].stop();
     group.seats[2].stop();
-    group.seats[2].flags.pop();
+    group.seats[2].flags.clear();
     std::fs::remove_file(group.seats[2].data_dir.join("member/snap/db")).unwrap();
     super::repair::failed_start(&mut group, 2);
 }

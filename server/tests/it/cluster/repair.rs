@@ -315,7 +315,8 @@ fn a_member_from_before_a_forced_new_cluster_is_not_a_source() {
     }
     // It refuses to start beside a quorum.
     group.seats[2].kill();
-    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    // After a bump, its WAL would be no source either.
+    group.seats[0].flags = vec!["--force-new-cluster".into(), "--bump-revision=0".into()];
     group.restart(0);
     group.ctl(&[0], &["put", "history", "new"]);
     stop_and_corrupt(&mut group, 0);

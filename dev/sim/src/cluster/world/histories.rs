@@ -4,7 +4,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 
 use super::World;
-use crate::check::Checked;
+use crate::check::{Checked, Property, Violation};
 use crate::cluster::clients::Asked;
 use crate::cluster::ledger::{Ledger, SharedLedger};
 use crate::cluster::plan::ActionSet;
@@ -19,6 +19,8 @@ pub(super) struct History {
     pub(super) operations: Vec<Operation>,
     /// How many of the operations are its parent's.
     inherited: usize,
+    /// Its parent's highest revision, until the member that was forced to begin it has started.
+    pub(super) abandoned_revision: Option<i64>,
 }
 
 impl History {
@@ -28,6 +30,7 @@ impl History {
             ledger,
             operations: Vec::new(),
             inherited: 0,
+            abandoned_revision: None,
         }
     }
 }
@@ -97,8 +100,25 @@ impl World<'_> {
             ledger,
             operations,
             inherited,
+            abandoned_revision: None,
         });
         self.histories.len() - 1
+    }
+
+    /// A member whose force has removed voters must start above all revisions of their history, and have compacted those.
+    pub(super) fn check_forced_revision(&mut self, id: u64) -> Checked {
+        let alone = self.member(id).filter(|it| it.member_ids() == [it.ids().1]);
+        let Some(compacted) = alone.map(|member| member.store().compact_revision()) else {
+            return Ok(());
+        };
+        let history = self.slot(id).history;
+        match self.histories[history].abandoned_revision.take() {
+            Some(used) if compacted <= used => {
+                let what = format!("{id} was forced, and can repeat a revision up to {used}");
+                Err(Violation::new(Property::Revisions, what))
+            }
+            _ => Ok(()),
+        }
     }
 
     pub(super) fn check_histories(&mut self) -> Checked {
@@ -119,6 +139,7 @@ impl World<'_> {
                 ledger,
                 operations,
                 inherited,
+                ..
             } = &mut self.histories[number];
             if number > 0
                 && operations[*inherited..]

@@ -185,6 +185,7 @@ impl World<'_> {
         }
         self.note_timeline(id);
         self.note_forgery(id);
+        self.check_forced_revision(id)?;
         let (settings, start) = (&self.plan.settings, self.slot(id).start);
         for (turn, interval) in [
             (Turn::Tick, TICK),

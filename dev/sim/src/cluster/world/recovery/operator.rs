@@ -229,6 +229,9 @@ impl World<'_> {
             self.slot(id).history,
             Heritage::AtLeast(self.slot(id).served),
         );
+        let is_bumped = self.size() > 1 && self.slot(id).flags.bump_revision != Some(0);
+        let reached = self.ledger(id).reached;
+        self.histories[history].abandoned_revision = is_bumped.then_some(reached);
         let slot = self.slot_mut(id);
         (slot.history, slot.flags.force_new_cluster) = (history, true);
         // The member may have been forced before.

@@ -65,8 +65,11 @@ impl World<'_> {
         for id in self.founders() {
             self.stop(id);
         }
+        // A bump would keep the log from new members too, and so hide a mistake.
+        let bump = self.slot_mut(kept).flags.bump_revision.replace(0);
         self.force_alone(kept)?;
         self.await_fence(kept, false)?;
+        self.slot_mut(kept).flags.bump_revision = bump;
         self.add_standby()?;
         if self.member(standby).and_then(|it| has_forgery(it.store())) != Some(true) {
             return Err(failure(standby, "has the data that the operator rejected"));
