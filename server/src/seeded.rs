@@ -42,6 +42,8 @@ pub enum RecoveryBug {
     LeasesCountedEarly,
     /// An empty member that joined a restored cluster bootstraps if it restarts before its first entry.
     JoinForgotten,
+    /// A restored member adopts the revision of an earlier restore from a member without a quorum.
+    LeftoverAdopted,
     /// A leader sends a leadership transfer before its peer handlers can know of it.
     TransferPublishedLate,
     /// Rule 2: a restored cluster exchanges Raft messages with a member from before the restore.

@@ -7,6 +7,7 @@ mod listeners;
 mod stop;
 mod warm_up;
 
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +27,7 @@ use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::peers::callers::Callers;
 use crate::peers::routes::Early;
-use crate::start::repair::{HttpNetwork, Repair};
+use crate::start::repair::{HttpNetwork, Repair, agreement};
 use crate::start::{Running, Storage, start};
 
 /// How long threads of a runtime may take to end. One that reads a hung disk or asks a dead name server changes
@@ -58,6 +59,7 @@ pub(crate) struct Bound {
     listeners: Ports,
     clients: Runtime,
     peers: Runtime,
+    has_health_socket: bool,
 }
 
 impl Bound {
@@ -80,6 +82,7 @@ impl Bound {
             listeners,
             clients,
             peers,
+            has_health_socket: false,
         })
     }
 
@@ -87,6 +90,7 @@ impl Bound {
     pub(crate) fn with_health_socket(mut self) -> Self {
         self.clients
             .block_on(async { self.listeners.bind_health_socket() });
+        self.has_health_socket = true;
         self
     }
 
@@ -103,15 +107,33 @@ impl Bound {
 
     /// Runs the member until it fails, is removed from its cluster, or is stopped by the supervisor.
     pub(crate) fn run(
-        self,
+        mut self,
         config: &Config,
         storage: &Storage,
         supervisor: &impl Supervisor,
     ) -> Result<(), StartError> {
+        let has_health_socket = self.has_health_socket;
+        while self.run_once(config, storage, supervisor)?.is_continue() {
+            self = Self::new(&mut config.clone())?;
+            if has_health_socket {
+                self = self.with_health_socket();
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns `Continue` if the member has to start again.
+    fn run_once(
+        self,
+        config: &Config,
+        storage: &Storage,
+        supervisor: &impl Supervisor,
+    ) -> Result<ControlFlow<()>, StartError> {
         let Self {
             listeners,
             clients,
             peers,
+            ..
         } = self;
         let callers = Callers::default();
         let running = start(
@@ -137,8 +159,12 @@ impl Bound {
         };
 
         let mut ended = running.ended();
+        let next = match reason {
+            StopReason::Outranked => ControlFlow::Continue(()),
+            _ => ControlFlow::Break(()),
+        };
         let outcome = match reason {
-            StopReason::Requested(_) => Ok(()),
+            StopReason::Requested(_) | StopReason::Outranked => Ok(()),
             StopReason::Failed(error) => Err(error),
             StopReason::Removed => {
                 let idle = |_| Box::pin(std::future::pending()) as _;
@@ -160,7 +186,7 @@ impl Bound {
         {
             supervisor.repair_scheduled();
         }
-        outcome.and(stopped)
+        outcome.and(stopped).map(|()| next)
     }
 }
 
@@ -170,6 +196,8 @@ enum StopReason {
     Requested(&'static str),
     /// A removal is a clean end, as in etcd.
     Removed,
+    /// It has never served, and starts again to adopt another result of its restore.
+    Outranked,
     Failed(StartError),
 }
 
@@ -222,14 +250,20 @@ async fn serve(
         error = repair.directory_lost() => StopReason::Failed(error),
         error = running.fork_check.run(core) => StopReason::Failed(error),
         error = running.unlisted_voters.watch(core) => StopReason::Failed(error),
+        () = agreement::watch(core) => StopReason::Outranked,
         error = serving => StopReason::Failed(error),
     };
 
+    if matches!(reason, StopReason::Outranked) {
+        tracing::info!("restarting to join a member that was restored from the same data");
+        tasks.stop(running).await;
+        return reason;
+    }
     supervisor.stopping();
     let signal = match reason {
         StopReason::Requested(signal) => signal,
         StopReason::Removed => "removed",
-        StopReason::Failed(_) => "failed",
+        StopReason::Failed(_) | StopReason::Outranked => "failed",
     };
     tracing::info!(on_terminal = tracing::field::Empty, signal, "stopping");
     if !matches!(reason, StopReason::Failed(_)) {

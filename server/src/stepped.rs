@@ -33,6 +33,7 @@ use crate::listen::peer_http::PeerHttp;
 use crate::member::core::Core;
 use crate::member::events::Ending;
 use crate::start::assemble::Assembled;
+use crate::start::repair::agreement;
 
 mod auth;
 mod call;
@@ -276,6 +277,9 @@ impl Member {
                 biased;
                 error = fork_check.run(&checked) => error,
                 error = voters.watch(&checked) => error,
+                () = agreement::watch(&checked) => {
+                    StartError::Other("the member must start again, to adopt another result of its restore".to_owned())
+                }
             };
             Ending::Failed(error.to_string()).report(&ending);
         });

@@ -13,7 +13,7 @@ mod wal_scan;
 pub use examination::Examination;
 pub(crate) use files::snapshot_files;
 pub use files::{Files, identify};
-pub use journal::{Damage, Image, Journal, Owner, Repaired};
+pub use journal::{Adoption, Damage, Image, Journal, Owner, Repaired};
 pub use local::{Db, Finding, Local, Log, Restore};
 pub use objection::Objection;
 pub use pairing::Pairing;

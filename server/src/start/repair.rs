@@ -7,6 +7,9 @@
 //! 3. `execute` it with the steps in [`varve_state::directory::repair`].
 //!
 //! A running member only records its `findings`. The next start verifies them before it acts.
+//!
+//! Members that were restored separately first reach an `agreement` on their cluster.
+pub(crate) mod agreement;
 mod blank;
 mod case;
 mod execute;

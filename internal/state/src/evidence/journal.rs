@@ -68,6 +68,14 @@ impl Image {
     }
 }
 
+/// The cluster ID and the revision that a restored member takes over from one that was restored from the same data.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Adoption {
+    pub cluster_id: u64,
+    pub revision: i64,
+    pub old_revision: i64,
+}
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Journal {
@@ -99,6 +107,9 @@ pub struct Journal {
     pub follows: Option<u64>,
     /// The name of the directories to which that command moved its files. They are its data until it has joined.
     pub moved_to: Option<String>,
+    /// Set while a restored member rewrites its files.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub adopting: Option<Adoption>,
 
     /// The replacement of the database, from the time that it is durable until it is installed.
     pub installing: Option<Image>,

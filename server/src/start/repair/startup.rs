@@ -10,7 +10,7 @@ use super::case::{Case, MAX_FAILURES};
 use super::execute::Recovered;
 use super::findings::Ended;
 use super::forced::Asker;
-use super::survey::Network;
+use super::network::HttpNetwork;
 
 const LOG_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -33,7 +33,7 @@ impl Startup {
     pub(crate) fn recover(
         &mut self,
         repair: &Repair<'_>,
-        network: &dyn Network,
+        network: &HttpNetwork<'_>,
         waited: Duration,
     ) -> Result<Option<Recovered>, StartError> {
         let mut case = match self.case.take() {
@@ -68,6 +68,9 @@ impl Startup {
                 }
             }
         };
+        if repair.agree(&mut case, network)? {
+            return Ok(None);
+        }
         let recovered = repair.attempt(&mut case, network, waited)?;
         match &recovered {
             None => self.case = Some(case),

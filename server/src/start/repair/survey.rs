@@ -6,6 +6,7 @@ use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::decision::{Evidence, Listing, Match, Peer, Progress, Running, Seen};
 use varve_state::directory::repair::Failure;
 use varve_state::evidence::{Db, Finding, Log, Overlap, Restore};
+use varve_wal::outline::FIRST_TERM;
 
 use super::Repair;
 use super::case::Case;
@@ -162,7 +163,15 @@ impl Repair<'_> {
                 && !case.progress.is_following;
         let network = if is_irrelevant { &Offline } else { network };
         let responses = network.ask(&case.peers, case.found.commit);
-        let classify = |response| self.classify(case, response);
+        let classify = |response| match self.classify(case, response) {
+            Peer::Running(_) if local.has_no_data() && is_outranked(response, &responses) => {
+                Peer::Starting {
+                    is_restored: true,
+                    has_lost_entries: false,
+                }
+            }
+            peer => peer,
+        };
         let mut peers: Vec<Peer> = responses.iter().map(classify).collect();
 
         // A confirmation makes the peers read their whole databases.
@@ -383,4 +392,27 @@ impl Case {
 pub(crate) fn listed_at(members: &[Member], urls: &[String]) -> Option<Member> {
     let is_own = |member: &&Member| member.peer_urls.iter().any(|url| urls.contains(url));
     members.iter().find(is_own).cloned()
+}
+
+/// Whether a peer will adopt another result of its restore from one of `all`. An empty member must not join it before.
+fn is_outranked(peer: &Response, all: &[Response]) -> bool {
+    let rank = |response: &Response| {
+        let (provenance, is_current) = match response {
+            Response::Early(Early::HasLog(starting)) => (starting.provenance?, false),
+            Response::Running(reached) => {
+                let history = reached.history.as_ref()?;
+                (history.provenance?, history.is_current)
+            }
+            _ => return None,
+        };
+        Some((provenance.restore_id?, is_current, provenance.revision))
+    };
+    let is_unserved = matches!(peer, Response::Running(reached)
+        if reached.history.as_ref().is_some_and(|it| it.last_term == FIRST_TERM));
+    rank(peer)
+        .filter(|_| is_unserved)
+        .is_some_and(|(restore_id, _, own)| {
+            let related = all.iter().filter_map(rank).filter(|it| it.0 == restore_id);
+            related.max().is_some_and(|(.., best)| best != own)
+        })
 }
