@@ -499,7 +499,7 @@ class Lifecycle(Release):
         selector = "--selector=app.kubernetes.io/instance=db"
         self.kubectl("delete", "pvc", selector)
         self.values["clusterToken"] = "restored"
-        self.helm("install", restore=[*command, "--bump-revision=1000000000", "--mark-compacted"])
+        self.helm("install", restore=list(command))
         selector += ",app.kubernetes.io/component=restore"
         self.kubectl("wait", "--for=condition=complete", f"--timeout={TIMEOUT}s", "jobs", selector)
         self.helm("upgrade")

@@ -44,6 +44,7 @@ mod rejoin;
 mod remedies;
 mod repair;
 mod replicated;
+mod restored_apart;
 mod restored_wal;
 mod secure;
 mod slow_disk;

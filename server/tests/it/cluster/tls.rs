@@ -7,7 +7,7 @@ use super::group::{Group, etcd, varve, wait_for};
 use crate::certificates::Authority;
 
 /// Makes an authority and a certificate for these addresses in `dir`; the flags that name them.
-fn certificates(dir: &Path, addresses: &[IpAddr]) -> Vec<String> {
+pub(super) fn certificates(dir: &Path, addresses: &[IpAddr]) -> Vec<String> {
     let authority = Authority::new(dir);
     let issued = authority.issue("peer", 1, addresses);
     vec![
