@@ -6,7 +6,7 @@
 //!    connection, its outcome is unknown. [`Client::transaction`] and the conditional writes report that as
 //!    [`Error::OutcomeUnknown`].
 //! 2. A [`Watcher`] delivers each change once and in revision order, or ends with an error such as [`Error::Compacted`].
-//!    Across a restore, this needs `--bump-revision` and `--mark-compacted`.
+//!    Across a restore, this needs a revision bump, which is Varve's default but not etcd's.
 //! 3. A [`Cache`] can be stale, but its revision decreases only if the cluster is restored.
 //! 4. A lock or leadership lasts only as long as its [`Session`]. Guard writes with [`LockGuard::is_owner`] or
 //!    [`Leadership::is_leader`].

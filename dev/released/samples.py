@@ -147,7 +147,8 @@ def check(bins: Path, archive: Path, work: Path) -> None:
         data = work / "data"
         if "moments" in expected:
             data = work / f"restored-{number}"
-            run(bins / "varveutl", "restore", f"--from=file://{work}/archive", want["restore"], f"--data-dir={data}")
+            source = f"--from=file://{work}/archive"
+            run(bins / "varveutl", "restore", source, want["restore"], f"--data-dir={data}", "--bump-revision=0")
         for writes in (0, 1):
             with server(bins, data, want["flags"]) as port:
                 compare(port, want, writes)

@@ -34,6 +34,8 @@ pub enum RecoveryBug {
     AnyPeerIsPartner,
     /// A promotion stops at the commit index in the WAL.
     PromotionSkipsTail,
+    /// A recovery continues just above its source's revision.
+    RevisionRepeated,
     /// A member without a WAL takes a promoted standby for a peer.
     PromotedPeerIsOwn,
     /// An entry that adds a learner carries no limit, so each member checks its own.

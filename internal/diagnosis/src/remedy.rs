@@ -42,9 +42,6 @@ pub enum Remedy {
     Salvage,
 }
 
-/// Clients may have seen revisions that a restore loses. The bump keeps those from being reused.
-pub const REVISION_BUMP: i64 = 1_000_000_000;
-
 /// The member that a command applies to.
 #[derive(Clone, Debug, Default)]
 pub struct Subject {

@@ -5,7 +5,7 @@
 //! directory goes through `varve-vfs`, so that tests can cut it off at any operation.
 //!
 //! # Failure model
-//! `snapshot restore` makes a directory that is there whole or not at all (`new_cluster.rs` of the server). `defrag` and `migrate`
+//! `snapshot restore` makes a directory that is there whole or not at all. `defrag` and `migrate`
 //! are commits of the storage engine: each leaves the old database or the new one.
 use std::ffi::OsString;
 use std::path::Path;
@@ -29,12 +29,9 @@ mod image;
 mod migrate;
 mod new_member;
 mod print;
-mod promote;
-mod recovery;
 mod repair;
 mod repair_members;
 mod restore;
-mod roll_forward;
 mod salvage;
 mod status;
 mod verify;
@@ -104,10 +101,9 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
                 let file = one_file(files, "snapshot status")?;
                 status::run(file, format()?, cli.timeout, console)
             }
-            SnapshotCommand::Restore(args) => restore::run(args, console),
+            SnapshotCommand::Restore(args) => restore::from_file(args, console),
         },
-        Command::Restore(args) => recovery::run(args, cli.write_out == "json", console),
-        Command::Promote(args) => promote::run(args, format()?, cli.timeout, console),
+        Command::Restore(args) => restore::run(args, cli.write_out == "json", console),
         Command::Archive { command } => archive::run(command, format()?, console),
         Command::Certs { command } => certs::run(command, format()?, console),
         Command::Hashkv { file, rev } => hashkv::run(file, *rev, format()?, cli.timeout, console),

@@ -43,7 +43,8 @@ const JOIN: &str = "join";
 const JOINED_VERSION: &str = "joined-version";
 const REJECTED_LEARNERS: &str = "rejected-learners";
 const LOG_CHECK: &str = "log-check";
-pub const PROMOTION_RECEIPT: &str = "promotion";
+/// Written by `varveutl promote`, up to Varve 0.5.
+const PROMOTION_RECEIPT: &str = "promotion";
 const PROVENANCE: &str = "recovered";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
@@ -196,7 +197,7 @@ impl DataDir {
     }
 
     /// Holds the options and the report of the promotion that created the directory.
-    pub fn promotion_receipt(&self) -> PathBuf {
+    pub(crate) fn promotion_receipt(&self) -> PathBuf {
         self.member().join(PROMOTION_RECEIPT)
     }
 

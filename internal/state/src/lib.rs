@@ -3,7 +3,7 @@
 //! **This crate is internal to Varve.** It can change in any release.
 //!
 //! The crate opens, examines and repairs the files of the state machine in `varve-machine`. It also creates a
-//! data directory from a snapshot ([`create`]), an archive ([`restore_archive`]) or a stopped member ([`Standby`]). It
+//! new cluster from a snapshot, an archive or a stopped member ([`recover`]). It
 //! opens no sockets, parses no flags and records no metrics.
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "only the other Varve crates use these items")]
@@ -17,7 +17,6 @@ mod initial_cluster;
 pub mod layout;
 pub mod log_check;
 mod new_cluster;
-mod promotion;
 pub mod read_only;
 pub mod recover;
 pub mod refusal;
@@ -30,9 +29,7 @@ pub mod stored_release;
 
 pub use archive_replay::outcome::{Reached, Recovered, ReplayError};
 pub use archive_replay::rebuild::Rebuild;
-pub use archive_replay::{RestoreOptions, restore_archive, trial_restore};
+pub use archive_replay::replay::trial_restore;
 pub use initial_cluster::InitialCluster;
-pub use new_cluster::{Changes, Identity, MemberPlace, create, create_on_engine};
-pub use promotion::report::{Promoted, Recency};
-pub use promotion::{PromoteOptions, Standby};
-pub use start_advice::{StartAdvice, conversion_command};
+pub use new_cluster::{Identity, MemberPlace, create_on_engine};
+pub use start_advice::StartAdvice;

@@ -1,7 +1,7 @@
 //! The data directory of a member whose new cluster begins with a given database.
 //!
-//! Called by `varveutl` and by a member that begins with its archive. Snapshot and log are what etcdutl writes: one conf change for each member, all committed in term 1, and a raft
-//! snapshot behind them. The members of the cluster that the database comes from are forgotten.
+//! The log is what etcdutl writes: one conf change for each member, all committed in term 1, and a Raft snapshot after
+//! them. The members of the cluster that the database comes from are forgotten.
 //!
 //! # Failure model
 //! Everything is made in `DATA_DIR/tmp.member` and gets its name by one rename, so that a crash leaves a member or
@@ -14,9 +14,7 @@ use std::path::{Component, Path, PathBuf};
 use bytes::Bytes;
 #[cfg(unix)]
 use rustix::io::Errno;
-use varve_archive::Position;
-use varve_backend::{Batch, Direction, Engine, KeyRange, Snapshot};
-use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_backend::{Batch, Engine};
 use varve_machine::StartError;
 use varve_mvcc::store::RowKey;
 use varve_mvcc::{Revision, schema};
@@ -29,7 +27,7 @@ use varve_wal::outline::FIRST_TERM;
 
 use crate::database::Database;
 use crate::initial_cluster::InitialCluster;
-use crate::layout::{DB, DataDir, MEMBER, SNAP, STAGED, WAL, unusable};
+use crate::layout::{DataDir, MEMBER, SNAP, STAGED, WAL, unusable};
 
 const DIR_MODE: u32 = 0o700;
 /// Ends the name of a staged WAL directory. A leftover one is deleted, so its name must not be one that an operator would use.
@@ -59,7 +57,7 @@ impl Identity {
 /// Where the member's data will stand.
 #[derive(Debug)]
 pub struct MemberPlace {
-    data_dir: PathBuf,
+    pub(crate) data_dir: PathBuf,
     /// `--wal-dir`, which may be inside the data directory.
     wal_dir: Option<PathBuf>,
 }
@@ -71,17 +69,17 @@ impl MemberPlace {
         Self { data_dir, wal_dir }
     }
 
-    /// The member that a new data directory replaces, and whose owner it keeps. The runbooks and the advice restore `DIR`
-    /// to `DIR.restored`, or move it to `DIR.old` first. A world-writable parent could hold anyone's directory.
-    fn predecessor(&self, fs: &DynFs) -> Option<PathBuf> {
+    /// The member that the data directory replaces. The runbooks and the advice restore `DIR` to `DIR.restored`, or move
+    /// it to `DIR.old` first. A world-writable parent could hold anyone's directory.
+    pub(crate) fn predecessor(&self, fs: &DynFs) -> Option<PathBuf> {
         let dir = fs.working_dir()?.join(&self.data_dir);
-        if dir.exists() || fs.metadata(dir.parent()?).ok()?.mode & 0o002 != 0 {
+        if fs.metadata(dir.parent()?).ok()?.mode & 0o002 != 0 {
             return None;
         }
         let siblings = [dir.with_extension(""), dir.with_added_extension("old")];
         siblings
             .into_iter()
-            .find(|sibling| sibling.join(MEMBER).is_dir())
+            .find(|sibling| *sibling != dir && sibling.join(MEMBER).is_dir())
     }
 
     fn resolved_wal(&self, fs: &DynFs) -> Option<PathBuf> {
@@ -162,72 +160,44 @@ impl MemberPlace {
     }
 }
 
-/// What to change in the database beside its members.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Changes {
-    /// Raises the newest revision by this much and calls everything up to there compacted.
-    pub revision_bump: Option<i64>,
-    /// Address space to map the database into. With 0, it is not mapped.
-    pub map_bytes: u64,
-}
-
-/// Makes a member's directory around the database that `fill` writes to the path it is given.
+/// Creates a member around the database that `fill` writes into the staged `snap` directory, which it receives. The
+/// cluster ID derives from the token.
 ///
 /// # Errors
 /// There is a member, `fill` failed, or the system refused. Nothing is left then, and the space is free.
-pub fn create<E: From<StartError>>(
-    fs: &DynFs,
-    place: &MemberPlace,
-    identity: &Identity,
-    changes: Changes,
-    fill: impl FnOnce(&Path) -> Result<(), E>,
-) -> Result<(), E> {
-    create_on_engine(fs, place, identity, changes, |_, file| {
-        fill(file).map(|()| None)
-    })
-}
-
-/// Like [`create`], for any engine. `fill` receives the staged `snap` directory and the path of a B+tree file in it. It
-/// returns the database that it wrote, unless that is this file.
 pub fn create_on_engine<E: From<StartError>>(
     fs: &DynFs,
     place: &MemberPlace,
     identity: &Identity,
-    changes: Changes,
-    fill: impl FnOnce(&Path, &Path) -> Result<Option<Database>, E>,
+    fill: impl FnOnce(&Path) -> Result<Database, E>,
 ) -> Result<(), E> {
-    create_with(fs, place, changes, |member, file| {
+    create_with(fs, place, identity, |staged| {
+        let engine = fill(&staged.snap)?.open()?;
+        adopt(&*engine, identity, None)?;
+        engine.prepare_reopening();
         let initial = InitialState {
-            identity: identity.clone(),
-            database: fill(&member.join(SNAP), file)?,
             cluster_id: identity.cluster_id(),
-            revision: 0,
             v2: None,
         };
         Ok((initial, ()))
     })
 }
 
-/// The state of a new cluster.
+/// What a new cluster's log begins with, apart from its members.
 pub(super) struct InitialState {
-    pub(super) identity: Identity,
-    /// The staged database, unless it is a plain B+tree file.
-    pub(super) database: Option<Database>,
     pub(super) cluster_id: u64,
-    /// The store's revision if known, or 0. After a compaction, it can exceed that of the newest row.
-    pub(super) revision: i64,
     /// A v2 store whose user data is carried over.
     pub(super) v2: Option<V2Store>,
 }
 
-/// Like [`create`]. `fill` receives the staged member directory and the database path.
+/// `fill` writes a database into the staged directories, and calls [`adopt`] on it.
 pub(super) fn create_with<T, E: From<StartError>>(
     fs: &DynFs,
     place: &MemberPlace,
-    changes: Changes,
-    fill: impl FnOnce(&Path, &Path) -> Result<(InitialState, T), E>,
+    identity: &Identity,
+    fill: impl FnOnce(&DataDir) -> Result<(InitialState, T), E>,
 ) -> Result<T, E> {
-    let predecessor = place.predecessor(fs);
+    let predecessor = place.predecessor(fs).filter(|_| !place.data_dir.exists());
     let _lock = lock(fs, &place.data_dir)?;
     if let Some(predecessor) = predecessor {
         varve_vfs::owner::inherit(&place.data_dir, &predecessor);
@@ -273,11 +243,9 @@ pub(super) fn create_with<T, E: From<StartError>>(
         let snap = staged.join(SNAP);
         fs.create_dir_all(&snap, DIR_MODE)
             .map_err(unusable(&snap))?;
-        let database = snap.join(DB);
-        let (initial, output) = fill(&staged, &database)?;
-        adopt(fs, &database, &initial, changes)?;
+        let (initial, output) = fill(&DataDir::with_member(&place.data_dir, staged.clone(), None))?;
         fs.sync_dir(&snap).map_err(unusable(&snap))?;
-        write_log(fs, &staged_wal, &snap, initial)?;
+        write_log(fs, &staged_wal, &snap, identity, initial)?;
         // A member that was waiting for its peers may have received data meanwhile. The rename then fails.
         if place.has_unused_member(fs) {
             // Until here, its record of the peers keeps the member from founding a cluster. Now the staged directory does.
@@ -377,42 +345,12 @@ fn is_locking_unsupported(error: &std::io::Error) -> bool {
 const MIN_RECLAIM_BYTES: u64 = 64 << 10;
 const RECLAIM_DIVISOR: u64 = 20;
 
-/// Makes the database that of the new cluster.
-fn adopt(
-    fs: &DynFs,
-    path: &Path,
-    initial: &InitialState,
-    changes: Changes,
-) -> Result<(), StartError> {
-    if let Some(database) = &initial.database {
-        let engine = database.open()?;
-        replace_membership(&*engine, initial, changes)?;
-        engine.prepare_reopening();
-        return Ok(());
-    }
-    let options = BtreeOptions {
-        initial_map_bytes: changes.map_bytes,
-        // Opening reads every page once, and mapped pages would stay in the process's memory.
-        mmap: changes.map_bytes > 0,
-        ..BtreeOptions::default()
-    };
-    let engine = BtreeEngine::open_unverified(fs.clone(), path, options)?;
-    replace_membership(&engine, initial, changes)?;
-    // A snapshot has the free and thin pages of its source, which would count against the new cluster's quota.
-    if engine.space_estimates().reclaimable_bytes
-        > MIN_RECLAIM_BYTES.max(engine.sizes().total_bytes / RECLAIM_DIVISOR)
-    {
-        engine.reclaim()?;
-    }
-    Ok(engine.close()?)
-}
-
-fn replace_membership(
+/// Makes the database that of the new cluster, which continues at `revision` if one is given.
+pub(super) fn adopt(
     engine: &dyn Engine,
-    initial: &InitialState,
-    changes: Changes,
+    identity: &Identity,
+    revision: Option<i64>,
 ) -> Result<(), StartError> {
-    let identity = &initial.identity;
     let mut batch = Batch::new();
     for bucket in [schema::MEMBERS, schema::MEMBERS_REMOVED] {
         batch.delete_bucket(bucket);
@@ -431,34 +369,38 @@ fn replace_membership(
     meta(schema::META_TERM, number(FIRST_TERM));
     let conf_state = conf_state_json(&identity.conf_state()).to_string();
     meta(schema::META_CONF_STATE, conf_state.into());
-    if let Some(bump) = changes.revision_bump {
-        let row = bumped(&*engine.snapshot()?, initial.revision, bump)?.encode();
-        meta(schema::META_SCHEDULED_COMPACT, row.clone());
-        batch.put(schema::KEY, row, Bytes::new());
+    if let Some(revision) = revision {
+        bump_to(&mut batch, revision);
     }
-    Ok(engine.commit(&batch)?)
+    engine.commit(&batch)?;
+    // A snapshot has the free and thin pages of its source, which would count against the new cluster's quota.
+    if engine.space_estimates().reclaimable_bytes
+        > MIN_RECLAIM_BYTES.max(engine.sizes().total_bytes / RECLAIM_DIVISOR)
+    {
+        engine.reclaim()?;
+    }
+    Ok(())
 }
 
-/// The row that stands for a revision `bump` behind the newest one.
-fn bumped(snapshot: &dyn Snapshot, revision: i64, bump: i64) -> Result<RowKey, StartError> {
-    let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
-    let newest = match rows.next()? {
-        Some((key, _)) => RowKey::decode(&key)?.revision.main.max(revision),
-        None => revision,
-    };
-    let raised = newest.checked_add(bump);
-    let raised = raised.ok_or_else(|| {
-        let what = "revisions must be below 2^63";
-        StartError::Other(format!(
-            "failed to bump revision {newest} by {bump}: {what}"
-        ))
-    })?;
-    Ok(RowKey::put(Revision::new(raised, 0)))
+/// Raises the store's revision with a row that has no key, and schedules the compaction of all earlier ones, as etcdutl does.
+pub(crate) fn bump_to(batch: &mut Batch, revision: i64) {
+    let row = RowKey::put(Revision::new(revision, 0)).encode();
+    batch.put(
+        schema::META,
+        schema::META_SCHEDULED_COMPACT.into(),
+        row.clone(),
+    );
+    batch.put(schema::KEY, row, Bytes::new());
 }
 
 /// Writes the beginning of the cluster's log, and a raft snapshot behind it.
-fn write_log(fs: &DynFs, wal: &Path, snap: &Path, initial: InitialState) -> Result<(), StartError> {
-    let identity = &initial.identity;
+fn write_log(
+    fs: &DynFs,
+    wal: &Path,
+    snap: &Path,
+    identity: &Identity,
+    initial: InitialState,
+) -> Result<(), StartError> {
     let members = &identity.members;
     let cluster_id = initial.cluster_id;
     let options = WalOptions {
@@ -504,14 +446,6 @@ impl Identity {
 
     pub(super) fn cluster_id(&self) -> u64 {
         cluster_id(self.member_ids())
-    }
-
-    /// The ID of a cluster that is restored to `position`. Members that were restored differently reject each other.
-    pub(super) fn cluster_id_at(&self, position: Position, revision_bump: Option<i64>) -> u64 {
-        match self.members.len() {
-            1 => self.cluster_id(),
-            _ => position.cluster_id(self.cluster_id(), revision_bump.unwrap_or(0)),
-        }
     }
 
     fn conf_state(&self) -> ConfState {

@@ -4,6 +4,8 @@
 //! 2. [`Survey::choose`] picks one of those candidates with the pure function in `choice`.
 //! 3. [`Chosen::build`] creates a member from it, which a [`Swap`] puts in the place of the old one.
 //!
+//! A [`restore`] takes the same steps with the one source that the operator has chosen.
+//!
 //! The source decides the data, and nothing else. No source is written to.
 mod build;
 mod candidate;
@@ -16,18 +18,20 @@ mod selection;
 mod source;
 mod swap;
 
-use varve_archive::{Keys, Position, Target};
+use varve_archive::{Keys, Position, Repository, Target};
+use varve_machine::{EngineKind, StartError};
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
-pub use self::build::{Built, NewCluster};
+pub use self::build::{BuildError, Built, ClusterId, NewCluster};
 use self::candidate::{Candidate, Method, Served};
 use self::choice::Relation;
 pub use self::provenance::Provenance;
 pub use self::revision::Bump;
-pub use self::source::Source;
+pub use self::source::{ArchiveChecks, Source};
 pub use self::swap::{Record, Swap};
 use crate::layout::DataDir;
+use crate::new_cluster::MemberPlace;
 use crate::replay::Scratch;
 
 /// What the operator has asked for.
@@ -39,13 +43,17 @@ pub struct Request {
     /// The URL of its archive.
     pub archive: Option<String>,
     pub keys: Option<Keys>,
+    /// Stands in for the object store behind every URL, in a simulation.
+    pub store: Option<Repository>,
     /// Further paths and archive URLs.
     pub sources: Vec<String>,
     /// If any are given, only these sources supply data. The others still count for the revision.
     pub only: Vec<String>,
-    /// Another target than the latest state needs an archive.
+    /// A time needs an archive. A revision or an index can also be reached from a snapshot, with a WAL.
     pub target: Target,
     pub timeline: Option<String>,
+    /// Leaves out a WAL's entries that are not known to be committed.
+    pub committed_only: bool,
     pub scratch: Scratch,
 }
 
@@ -75,14 +83,53 @@ pub struct Chosen<'a> {
 }
 
 impl Request {
+    /// Asks for the latest data in the member's own directories.
+    pub fn new(fs: DynFs, dir: DataDir) -> Self {
+        Self {
+            scratch: Scratch::new(fs.clone(), &std::env::temp_dir()),
+            fs,
+            dir,
+            archive: None,
+            keys: None,
+            store: None,
+            sources: Vec::new(),
+            only: Vec::new(),
+            target: Target::Latest,
+            timeline: None,
+            committed_only: false,
+        }
+    }
+
     /// Whether the operator has chosen the data, so that later writes elsewhere are no reason to stop.
     pub fn is_deliberate(&self) -> bool {
-        !self.only.is_empty() || self.wants_archive()
+        !self.only.is_empty() || self.is_rewind()
+    }
+
+    fn is_rewind(&self) -> bool {
+        self.target != Target::Latest || self.timeline.is_some()
     }
 
     fn wants_archive(&self) -> bool {
-        self.target != Target::Latest || self.timeline.is_some()
+        matches!(self.target, Target::Time(_)) || self.timeline.is_some()
     }
+}
+
+/// Creates a member in `place` from [`Source::snapshot`] or [`Source::archive`]. A failure leaves no member behind.
+pub fn restore(
+    fs: &DynFs,
+    mut source: Source,
+    place: &MemberPlace,
+    new: &NewCluster,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Built, BuildError> {
+    let request = Request {
+        only: vec![source.name.clone()],
+        ..Request::new(fs.clone(), DataDir::new(&place.data_dir, None))
+    };
+    source.is_allowed = true;
+    let survey = Survey::of(&request, vec![Source::replaced_by(fs, place), source]);
+    let chosen = survey.choose().map_err(StartError::Other)?;
+    chosen.build(place, new, progress)
 }
 
 pub fn is_url(source: &str) -> bool {
@@ -92,7 +139,10 @@ pub fn is_url(source: &str) -> bool {
 impl<'a> Survey<'a> {
     /// Reads every source completely, except for an archive's base snapshot.
     pub fn read(request: &'a Request) -> Self {
-        let mut sources = gather::sources(request);
+        Self::of(request, gather::sources(request))
+    }
+
+    fn of(request: &'a Request, mut sources: Vec<Source>) -> Self {
         let candidates = candidate::form(request, &mut sources);
         Self {
             request,
@@ -112,6 +162,12 @@ impl<'a> Survey<'a> {
             Some(recovery) => recovery.replaced_members.as_ref(),
             None => it.members(),
         })
+    }
+
+    /// The engine of the member's own data, including any that `--follow` has moved aside.
+    pub fn own_engine(&self) -> Option<EngineKind> {
+        let mut own = self.sources.iter().filter(|it| it.is_own);
+        own.find_map(|it| it.engine)
     }
 
     /// Where the member's own data ends, including any that `--follow` has moved aside.
@@ -190,6 +246,12 @@ impl Chosen<'_> {
     pub fn revisions(&self) -> (i64, i64) {
         let served = self.served();
         (served.min_revision, served.max_revision)
+    }
+
+    /// The member's own engine, or else that of the data directory that it is recovered from.
+    pub fn engine(&self) -> Option<EngineKind> {
+        let mut used = self.candidate.sources();
+        (self.survey.own_engine()).or_else(|| used.find_map(|at| self.survey.sources[at].engine))
     }
 
     /// The approximate size of the data.

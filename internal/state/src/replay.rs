@@ -29,7 +29,7 @@ pub use deleted::{Deleted, Selection, deleted_keys};
 pub use error::Error;
 pub use log::{Log, Logged, Segments};
 pub use outcome::{Change, Guess, Outcome, Outcomes, Status};
-pub use roll_forward::{RollForward, RolledForward};
+pub use roll_forward::RollForward;
 pub use scratch::Scratch;
 pub use stored::{Role, Stored};
 

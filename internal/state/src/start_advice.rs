@@ -43,7 +43,7 @@ impl StartAdvice for StartError {
 }
 
 /// The command that converts the database in `snap_dir`, which is `member/snap` in a data directory.
-pub fn conversion_command(snap_dir: &Path, to: EngineKind) -> String {
+pub(crate) fn conversion_command(snap_dir: &Path, to: EngineKind) -> String {
     Remedy::Convert.command(&Subject {
         data_dir: snap_dir.ancestors().nth(2).unwrap_or(snap_dir).to_owned(),
         engine: to.to_string(),

@@ -9,12 +9,11 @@ use std::time::SystemTime;
 use indicatif::{HumanBytes, ProgressBar, ProgressStyle};
 use varve_machine::StartError;
 use varve_raftnode::membership::Cluster;
-use varve_state::Identity;
 use varve_state::directory::absolute;
 use varve_state::evidence::Journal;
 use varve_state::layout::{DataDir, unusable};
-use varve_state::recover::{Bump, Chosen, NewCluster, Record, Request, Survey, Swap};
-use varve_state::replay::Scratch;
+use varve_state::recover::{Chosen, ClusterId, NewCluster, Record, Request, Survey, Swap};
+use varve_state::{Identity, MemberPlace};
 use varve_syntax::shell;
 use varve_vfs::{DynFs, durable, owner};
 
@@ -138,9 +137,8 @@ fn recover(args: &Args) -> Result<(), Failure> {
         only: args.only.clone(),
         target: args.target(),
         timeline: args.timeline.clone(),
-        scratch: Scratch::new(fs.clone(), &std::env::temp_dir()),
-        fs,
-        dir,
+        committed_only: args.committed_only,
+        ..Request::new(fs, dir)
     };
     let survey = Survey::read(&request);
     let chosen = survey.choose();
@@ -181,7 +179,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
         {
             service::check_stopped(args)?;
             service::create_directories(args, &request.dir)?;
-            follow(&request.fs, &request.dir, &target, moved_to)?;
+            follow(&request.fs, &request.dir, (&survey, &target), moved_to)?;
             report.start_only(&peer, &target);
             report.print();
             return service::start(args);
@@ -191,7 +189,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
             let id = report.recover(
                 &chosen,
                 (&voters, latest.is_some()),
-                engine(&config, &survey),
+                engine(&config, &chosen),
             )?;
             Ok((id, Action::Recover(chosen, voters)))
         }),
@@ -225,14 +223,17 @@ fn recover(args: &Args) -> Result<(), Failure> {
         durable::write_file(&*request.fs, &begun, args.to_apply(&id).as_bytes(), 0o600)
             .map_err(unusable(&begun))?;
         let (mut result, old_members) = match &action {
-            Action::Recover(chosen, voters) => {
-                build(args, &config, (&survey, chosen), voters, &root)?
-            }
+            Action::Recover(chosen, voters) => build(args, &config, chosen, voters, &root)?,
             Action::Follow(target) => {
                 let moved_to = moved_to
                     .clone()
                     .or_else(|| Some(report.replaced().to_owned()));
-                follow(&request.fs, &DataDir::new(&root, None), target, moved_to)?;
+                follow(
+                    &request.fs,
+                    &DataDir::new(&root, None),
+                    (&survey, target),
+                    moved_to,
+                )?;
                 (Vec::new(), None)
             }
         };
@@ -278,54 +279,59 @@ fn read_command(fs: &DynFs, path: &Path) -> Result<Option<String>, Failure> {
 fn follow(
     fs: &DynFs,
     dir: &DataDir,
-    target: &Target,
+    (survey, target): (&Survey<'_>, &Target),
     moved_to: Option<String>,
 ) -> Result<(), StartError> {
     let journal = Journal {
         follows: Some(target.cluster_id),
         moved_to,
         peer_urls: target.peer_urls.clone(),
+        uses_lsm: survey.own_engine() == Some(EngineKind::Lsm),
         ..Journal::default()
     };
     journal.write(fs, dir)
 }
 
-fn engine(config: &Config, survey: &Survey<'_>) -> EngineKind {
-    (config.engine.or(survey.sources[0].engine)).unwrap_or(EngineKind::Btree)
+fn engine(config: &Config, chosen: &Chosen<'_>) -> EngineKind {
+    (config.engine.or(chosen.engine())).unwrap_or(EngineKind::Btree)
 }
 
-/// Returns the result for the operator, and the old members if the build has replayed them.
+/// Returns the result for the operator, and the old members in the data.
 fn build(
     args: &Args,
     config: &Config,
-    (survey, chosen): (&Survey<'_>, &Chosen<'_>),
+    chosen: &Chosen<'_>,
     voters: &Voters,
     root: &Path,
 ) -> Result<(Vec<String>, Option<Cluster>), Failure> {
-    let revision =
-        Bump::from(args.bump_revision).revision(survey.highest_revision(), SystemTime::now())?;
+    let identity = Identity::new(&config.name, &voters.list, &config.initial_cluster_token)?;
     let new = NewCluster {
-        identity: Identity::new(&config.name, &voters.list, &config.initial_cluster_token)?,
-        cluster_id: nonce()?.max(1),
-        revision: revision.ok_or("--bump-revision must be positive")?,
-        engine: engine(config, survey),
+        bump: args.bump_revision.into(),
+        engine: engine(config, chosen),
+        ..NewCluster::new(
+            identity,
+            ClusterId::Random(nonce()?.max(1)),
+            SystemTime::now(),
+        )
     };
     print(&format!("Copying {}", chosen.describe()));
     let style =
         ProgressStyle::with_template("{bytes} of about {total_bytes} {wide_bar} {elapsed}")?;
     let bar = ProgressBar::new(chosen.bytes()).with_style(style);
-    let built = chosen.build(root, &new, &mut |bytes| bar.set_position(bytes));
+    let place = MemberPlace::new(root.to_owned(), None);
+    let built = chosen.build(&place, &new, &mut |bytes| bar.set_position(bytes));
     bar.finish_and_clear();
     let built = built?;
     let mut lines = vec![format!(
         "Recovered revision {} as cluster {:x}, which continues at revision {}. The database has {}.",
-        built.old_revision,
-        new.cluster_id,
+        built.data.position.revision,
+        built.cluster_id,
         built.revision,
         HumanBytes(built.bytes)
     )];
     lines.extend(
         built
+            .data
             .warnings
             .iter()
             .map(|warning| format!("Warning: {warning}.")),

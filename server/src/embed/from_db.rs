@@ -10,7 +10,8 @@ use varve_machine::StartError;
 use varve_mvcc::Db;
 use varve_state::database::Database;
 use varve_state::evidence::Files;
-use varve_state::{Changes, Identity, MemberPlace, create_on_engine};
+use varve_state::layout::DB;
+use varve_state::{Identity, MemberPlace, create_on_engine};
 
 use super::builder::ServerBuilder;
 use super::server::Server;
@@ -71,24 +72,27 @@ fn create_member(files: &Files, config: &Config, db: &Path) -> Result<(), StartE
     // The start moves the WAL to `--wal-dir`, which may be a mount point and so cannot be staged.
     let (fs, place) = (&files.fs, MemberPlace::new(config.data_dir.clone(), None));
     // The conversion is staged too, so that its failure leaves no member on the wrong engine.
-    create_on_engine(fs, &place, &identity, Changes::default(), |snap, file| {
+    create_on_engine(fs, &place, &identity, |snap| {
         let wanted = Database::find(fs, snap, config.engine, files.options.clone())?;
         let options = BtreeOptions {
             mmap: false,
             ..BtreeOptions::default()
         };
-        let engine: Arc<dyn Engine> =
-            Arc::new(BtreeEngine::open_unverified(fs.clone(), file, options)?);
+        let engine: Arc<dyn Engine> = Arc::new(BtreeEngine::open_unverified(
+            fs.clone(),
+            snap.join(DB),
+            options,
+        )?);
         Db::copy_for_server(db, &engine)?;
         drop(engine);
         if wanted.kind == EngineKind::Btree {
-            return Ok(None);
+            return Ok(wanted);
         }
         let copy = Database {
             kind: EngineKind::Btree,
             ..wanted.clone()
         };
         copy.convert(wanted.kind, &mut |_| ())?;
-        Ok(Some(wanted))
+        Ok(wanted)
     })
 }

@@ -1,16 +1,15 @@
 //! Finds an empty member's data in its archive, and restores it.
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustix::fs::{Access, access};
 use varve_archive::{Archive, ArchiveError, Ownership, Repository, Target, Writer, format_time};
 use varve_diagnosis::advice;
-use varve_diagnosis::remedy::REVISION_BUMP;
 use varve_machine::StartError;
 use varve_state::StartAdvice as _;
-use varve_state::database::Database;
 use varve_state::evidence::Files;
-use varve_state::{Identity, MemberPlace, ReplayError, RestoreOptions, restore_archive};
+use varve_state::recover::{self, ArchiveChecks, ClusterId, NewCluster, Source};
+use varve_state::{Identity, MemberPlace};
 use varve_vfs::DynFs;
 
 use crate::config::{Config, EngineKind};
@@ -118,21 +117,21 @@ impl Timelines {
         );
         // The start then moves the WAL to `--wal-dir`, which may be a mount point or have a read-only parent.
         let place = MemberPlace::new(dir.root.clone(), None);
-        let mut options = RestoreOptions::default();
-        options.revision_bump = Some(REVISION_BUMP);
-        options.only_if_alone = true;
-        let recovered = self
-            .archive
-            .plan(Target::Latest, Some(history))
-            .map_err(ReplayError::from)
-            .and_then(|mut chain| {
-                restore_archive(fs, &mut chain, &place, identity, options, &mut |_| ())
-            })
-            .map_err(|error| refuse_with_recovery(&error))?;
-        if let Some(engine) = config.engine.filter(|engine| *engine != EngineKind::Btree) {
-            let database = Database::find(fs, &dir.snap, None, files.options.clone())?;
-            database.convert(engine, &mut |_| ())?;
-        }
+        let new = NewCluster {
+            engine: config.engine.unwrap_or(EngineKind::Btree),
+            options: files.options.clone(),
+            ..NewCluster::new(identity.clone(), ClusterId::Derived, SystemTime::now())
+        };
+        let checks = ArchiveChecks {
+            only_if_alone: true,
+            ..ArchiveChecks::default()
+        };
+        let chain = self.archive.plan(Target::Latest, Some(history));
+        let chain = chain.map_err(|error| refuse_with_recovery(&error))?;
+        let source = Source::archive(&self.archive, chain, checks);
+        let built = recover::restore(fs, source, &place, &new, &mut |_| ());
+        let built = built.map_err(|error| refuse_with_recovery(&error))?;
+        let recovered = &built.data;
         for warning in &recovered.warnings {
             tracing::warn!("{warning}");
         }
@@ -140,7 +139,7 @@ impl Timelines {
             archive = url,
             timeline = history,
             revision = recovered.position.revision,
-            raised_by = REVISION_BUMP,
+            raised_by = built.bump(),
             archived_until = format_time(recovered.time_ms),
             "restored the empty data directory from the archive; writes after the last archived revision are lost"
         );

@@ -1,10 +1,11 @@
 //! Lease handovers and recovery. They run the server's code; the caller connects the members.
-use std::path::Path;
+use std::num::NonZeroU64;
 use std::time::Duration;
 
 use varve_machine::StartError;
 use varve_proto::raftpb::Snapshot;
-use varve_state::{PromoteOptions, Standby};
+use varve_state::MemberPlace;
+use varve_state::recover::{Built, Bump, NewCluster, Request, Survey};
 use varve_vfs::DynFs;
 
 use super::direct::{Peers, network};
@@ -45,21 +46,28 @@ impl RepairProgress {
 }
 
 impl Member {
-    /// Runs `varveutl promote` on a data directory and its WAL. Returns the last revision that is known to be committed.
+    /// Runs `varve recover` into the empty `place`, without its questions to the peers. Also returns the last index that it
+    /// takes for committed.
     ///
     /// # Errors
     /// The command would fail.
-    pub fn promote_standby(
-        fs: &DynFs,
-        (source, wal): (&Path, &Path),
-        data_dir: &Path,
-        nonce: u64,
-    ) -> Result<i64, StartError> {
-        let mut options = PromoteOptions::default();
-        options.committed_only = RecoveryBug::PromotionSkipsTail.is_enabled();
-        let standby = Standby::open(fs, source, Some(wal), Duration::ZERO)?;
-        let promoted = standby.promote(data_dir, &options, nonce, &mut |_| ())?;
-        Ok(promoted.source.committed_revision)
+    pub fn recover_cluster(
+        mut request: Request,
+        place: &MemberPlace,
+        mut new: NewCluster,
+    ) -> Result<(Built, u64), String> {
+        request.committed_only = RecoveryBug::PromotionSkipsTail.is_enabled();
+        if RecoveryBug::RevisionRepeated.is_enabled() {
+            new.bump = Bump::By(NonZeroU64::MIN);
+        }
+        let survey = Survey::read(&request);
+        let chosen = survey.choose()?;
+        new.engine = chosen.engine().unwrap_or(new.engine);
+        let built = chosen.build(place, &new, &mut |_| ());
+        Ok((
+            built.map_err(|error| error.to_string())?,
+            chosen.committed().index,
+        ))
     }
 
     /// The member whose remaining lease times this leader may adopt, and the term in which it led.

@@ -510,11 +510,6 @@ fn every_directory_of_a_member_is_accepted() {
         fs::rename(dir.join("data/member"), dir.join("copy")).unwrap();
         accepts("copy");
         assert!(
-            run(dir, "varveutl promote --dry-run", "copy")
-                .err
-                .contains("DIR/member")
-        );
-        assert!(
             run(dir, "varveutl defrag --data-dir", "backup")
                 .err
                 .contains("restore a snapshot")
@@ -555,11 +550,7 @@ fn files_are_identified_by_content() {
         ("it's.db", r"zstd -dc < 'it'\''s.db' > 'it'\''s'"),
         ("tar.db", "mkdir tar && tar -xf tar.db -C tar"),
     ] {
-        let others = [
-            "varveutl snapshot restore",
-            "varveutl salvage -o out",
-            "varveutl promote --dry-run",
-        ];
+        let others = ["varveutl snapshot restore", "varveutl salvage -o out"];
         for command in [CHECKS[0], CHECKS[2], CHECKS[3]].into_iter().chain(others) {
             let Run { code, out, err } = run(dir, command, path);
             assert_eq!((code, &*out), (Some(1), ""), "{command} {path}");

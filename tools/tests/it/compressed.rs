@@ -131,7 +131,7 @@ fn every_tool_reads_a_compressed_snapshot_like_the_plain_one() {
             "etcd-dump-snap --verify backup".to_owned(),
             "varveutl snapshot status backup".to_owned(),
             "varveutl hashkv backup".to_owned(),
-            "varveutl snapshot restore backup --data-dir restored".to_owned(),
+            "varveutl snapshot restore backup --data-dir restored --bump-revision=0".to_owned(),
             "etcd-dump-db diff --keys-only backup restored".to_owned(),
             format!("varveutl restore --snapshot backup {data} --data-dir rolled"),
         ];

@@ -151,7 +151,7 @@ fn a_restore_equals_its_backup() {
     let removed = (schema::MEMBERS_REMOVED, "ab".into(), "removed".into());
     let scratch = members([vec![member(""), removed], Vec::new()]);
     let dir = scratch.path();
-    let restore = "snapshot restore a/member/snap/db --skip-hash-check --data-dir restored --initial-cluster-token new";
+    let restore = "snapshot restore a/member/snap/db --skip-hash-check --data-dir restored --initial-cluster-token new --bump-revision=0";
     let restored = run_in(dir, "varveutl", &restore.split(' ').collect::<Vec<_>>());
     assert_eq!(restored.code, Some(0), "{}", restored.err);
     let Run { code, out, err } = diff(dir, "a/member/snap/db restored");

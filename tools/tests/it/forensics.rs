@@ -237,7 +237,6 @@ fn a_wal_can_be_passed_in_any_form() {
         "varveutl verify data/member/wal --wal-dir",
         "varveutl repair --data-dir data/member/wal --wal-dir",
         "varveutl salvage data/member/wal --output salvaged.db --wal-dir",
-        "varveutl promote data/member/wal --dry-run --source-wal-dir",
     ] {
         let conflict = "a flag also names one";
         let Run { code, err, .. } = run_line(&format!("{line}=other"));

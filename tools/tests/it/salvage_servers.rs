@@ -53,7 +53,7 @@ fn restore_and_serve(utl: &Path, server: &Path) {
         let mut restore = Command::new(utl);
         output(
             restore
-                .args(["snapshot", "restore", "out.db"])
+                .args(["snapshot", "restore", "out.db", "--bump-revision=0"])
                 .args(&identity)
                 .current_dir(dir),
         );

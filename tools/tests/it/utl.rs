@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use varve_backend::{Direction, Engine as _, KeyRange};
 use varve_backend_btree::BtreeEngine;
+use varve_state::recover::Provenance;
 use varve_vfs::RealFs;
 use varve_wal::{RecordKind, Wal};
 
@@ -69,6 +70,8 @@ fn a_restored_directory_is_what_etcdutl_makes() {
         });
         if kind == "restored-bump" {
             args.extend(["--bump-revision=1000", "--mark-compacted"]);
+        } else {
+            args.push("--bump-revision=0");
         }
         let Run { code, err, .. } = varveutl(scratch.path(), &args);
         assert_eq!(code, Some(0), "{name}: {err}");
@@ -198,6 +201,48 @@ fn data_dir(dir: &Path) -> PathBuf {
 }
 
 #[test]
+fn a_restore_continues_above_what_it_replaces_and_tells_the_others_how() {
+    let scratch = tempfile::tempdir().unwrap();
+    let dir = scratch.path();
+    // The old directory is only trusted in a parent that others cannot write to.
+    std::fs::set_permissions(dir, std::os::unix::fs::PermissionsExt::from_mode(0o700)).unwrap();
+    data_dir(dir);
+    let restore = |to: &str, flags: &str| {
+        let members = "default=http://localhost:2380,b=http://localhost:2381";
+        let line = format!(
+            "restore empty --skip-hash-check --initial-cluster={members} --data-dir={to} {flags}"
+        );
+        let Run { code, err, .. } = varveutl(dir, &line.split_whitespace().collect::<Vec<_>>());
+        assert_eq!(code, Some(0), "{err}");
+        let record = std::fs::read(dir.join(to).join("member/recovered")).unwrap();
+        (serde_json::from_slice::<Provenance>(&record).unwrap(), err)
+    };
+    let (first, notes) = restore("first", "");
+    assert!(
+        (1 << 40..100_000_000_000_000).contains(&first.revision),
+        "{notes}"
+    );
+    let (_, flags) = notes.split_once("restore the other members with ").unwrap();
+    assert_eq!(restore("same", flags.lines().next().unwrap()).0, first);
+
+    let (kept, _) = restore("kept", "--bump-revision=0");
+    let (ahead, _) = restore("data.old", "--bump-revision=50000000000000");
+    assert_eq!([kept.revision, ahead.revision], [1, 50_000_000_000_001]);
+    let (later, _) = restore("data", "");
+    assert!(later.revision > ahead.revision);
+    for other in [kept, ahead, later] {
+        assert_ne!(other.cluster_id, first.cluster_id);
+        assert_eq!(other.restore_id, Some(first.restore_id.unwrap()));
+    }
+    let (exact, notes) = restore("data.restored", "--bump-revision=5");
+    assert_eq!(exact.revision, 6);
+    assert!(
+        notes.contains(&format!("has reached {}", later.revision)),
+        "{notes}"
+    );
+}
+
+#[test]
 fn a_database_that_somebody_has_is_not_touched() {
     let scratch = tempfile::tempdir().unwrap();
     let dir = data_dir(scratch.path());
@@ -235,8 +280,10 @@ fn misuse_ends_with_etcdutls_codes() {
     data_dir(scratch.path());
     for (args, code) in [
         (&["snapshot", "status"][..], 128),
-        (&["snapshot", "restore", "empty", "--mark-compacted"], 128),
-        (&["snapshot", "restore", "empty", "--bump-revision=1"], 128),
+        (
+            &["restore", "empty", "--bump-revision=0", "--mark-compacted"],
+            128,
+        ),
         (
             &["migrate", "--data-dir=default.etcd", "--target-version=3"],
             128,

@@ -77,6 +77,7 @@ bugs! {
     an_empty_voter_that_keeps_its_id: AnyPeerIsPartner, Recovery, 10, "state machine safety:";
     an_unconfirmed_copy_that_outvotes: UncomparedAgrees, Recovery, 12, "was outvoted";
     a_promotion_that_skips_the_tail: PromotionSkipsTail, Recovery, 62, "different content";
+    a_recovery_that_repeats_revisions: RevisionRepeated, Recovery, 62, "repeats revisions";
     a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 355, "not healthy";
     a_wal_of_another_history: FingerprintIgnored, Recovery, 25, "state machine safety:";
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 13, "has revision 1";

@@ -49,10 +49,6 @@ const KNOWN: [(&str, &[&str]); 10] = [
         ],
     ),
     ("tools/src/ctl", &["line", "output"]),
-    (
-        "internal/offline/src/utl",
-        &["args", "restore", "roll_forward"],
-    ),
 ];
 
 /// Whether a file takes part.

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use serde_json::{Value, json};
-use varve_archive::{Chain, HistorySummary, Keys, format_time};
+use varve_archive::{HistorySummary, Keys, format_time};
 use varve_state::{Recovered, ReplayError, trial_restore};
 use varve_vfs::RealFs;
 
@@ -208,12 +208,12 @@ fn run_trial(
         scratch.path(),
         &mut |bytes| progress.advance(bytes),
     )
-    .map_err(|error| with_advice(error, &chain))?;
+    .map_err(|error| with_advice(error, &chain.history().name))?;
     drop(progress);
     for warning in &recovered.warnings {
         console.note(warning)?;
     }
-    let skipped = chain.skipped();
+    let skipped = &recovered.skipped;
     if !skipped.is_empty() {
         bail!(
             "revision {} is restorable, but some objects are unreadable: {}",
@@ -226,12 +226,12 @@ fn run_trial(
 
 /// Adds the flags that select the nearest recovery point. A revision would omit later changes to users, leases and
 /// v2 keys, and may exist in several histories.
-pub(super) fn with_advice(error: ReplayError, chain: &Chain) -> anyhow::Error {
+pub(super) fn with_advice(error: ReplayError, history: &str) -> anyhow::Error {
     match error {
-        ReplayError::NotReached { .. } => anyhow!(
+        ReplayError::NotReached { reached, .. } => anyhow!(
             "{error}. To restore that point, use --timeline {} --to-index {}",
-            varve_syntax::escape(&chain.history().name),
-            chain.position().index
+            varve_syntax::escape(history),
+            reached.index
         ),
         _ => error.into(),
     }
@@ -245,7 +245,7 @@ pub(super) fn describe(recovered: &Recovered) -> Value {
         "term": recovered.position.term,
         "time": format_time(recovered.time_ms),
         "entries": recovered.entries,
-        "cluster_id": recovered.cluster_id.map(|id| format!("{id:x}")),
+        "cluster_id": null,
         "hash": recovered.hash,
         "matched_revisions": recovered.matched_revisions,
         "warnings": recovered.warnings,

@@ -1,19 +1,21 @@
 //! The command line of `varveutl`: etcdutl's commands and flags.
+mod from_wal;
+
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::Result;
 use clap::{Args, Parser, Subcommand};
 use clap_complete::Shell;
 use varve_machine::CompatVersion;
+use varve_state::recover::Bump;
 
+pub(super) use self::from_wal::FromWal;
 use super::archive::args::{ArchiveCommand, Location, RecoveryTarget};
 use super::certs::args::CertsCommand;
 use super::exit::bad_arguments;
 use super::new_member::NewMember;
-use super::promote::Promote;
 use super::repair_members::RepairMembers;
-use super::roll_forward::args::FromWal;
 use super::salvage::args::Salvage;
 use crate::console::Console;
 use crate::flags::values::duration;
@@ -24,11 +26,9 @@ Examples:
   varveutl verify backup.db
   varveutl restore backup.db --data-dir /var/lib/etcd
   varveutl snapshot restore backup.db --certs-dir tls --advertise-host 10.0.0.1
-  varveutl snapshot restore backup.db --bump-revision 1000000000 --mark-compacted
   varveutl restore --snapshot backup.db --data-dir /var/lib/restored /var/lib/etcd
   varveutl verify --data-dir /var/lib/etcd
   varveutl salvage /var/lib/etcd --output salvaged.db
-  varveutl promote /var/lib/etcd --data-dir /var/lib/promoted
   varveutl certs create tls --member a=10.0.0.1 --client root
 
 Supports data directories of etcd 3.4 to 3.7 and of both Varve storage engines.";
@@ -68,8 +68,6 @@ pub enum Command {
        varveutl restore [OPTIONS] --from <URL> --data-dir <DIR>
        varveutl restore [OPTIONS] --snapshot <FILE> --data-dir <DIR> <SOURCE>...")]
     Restore(Recovery),
-    /// Create a new cluster from a stopped standby's data directory, after losing the primary site
-    Promote(Promote),
     /// Resolve a difference between the Raft configuration and the member list of a stopped member
     RepairMembers(RepairMembers),
     /// Inspect and verify a `varve --archive` archive
@@ -155,29 +153,26 @@ pub struct Restore {
     pub(super) member: NewMember,
 }
 
-/// What clients that live on have to be spared.
+/// The revision of the new cluster.
 #[derive(Args, Debug)]
 pub(super) struct Raise {
-    /// Amount to add to the latest revision, so that clients never see it decrease (requires
-    /// --mark-compacted)
-    #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
-    bump_revision: u64,
-    /// Mark the bumped revision as compacted, so that watchers resynchronize (requires
-    /// --bump-revision)
+    /// Continue at the data's revision plus this, and compact the earlier ones. 0 keeps the revision and the history, as
+    /// etcdutl does [default: continue at a revision that the clock gives, above any that clients remember]
+    #[arg(long, value_name = "N")]
+    bump_revision: Option<u64>,
+    /// Has no effect, because a bumped revision is always marked as compacted
     #[arg(long)]
     mark_compacted: bool,
 }
 
 impl Raise {
-    /// By how much the revision rises, if it does.
-    pub(super) fn revision_bump(&self) -> Result<Option<i64>> {
-        if (self.bump_revision > 0) != self.mark_compacted {
-            return Err(bad_arguments(
-                "--mark-compacted required if --bump-revision > 0, and disallowed otherwise",
-            ));
+    pub(super) fn bump(&self) -> Result<Bump> {
+        match self.bump_revision.into() {
+            Bump::Off if self.mark_compacted => Err(bad_arguments(
+                "--mark-compacted is disallowed with --bump-revision=0",
+            )),
+            bump => Ok(bump),
         }
-        let bump = i64::try_from(self.bump_revision).context("--bump-revision is out of range")?;
-        Ok((bump > 0).then_some(bump))
     }
 }
 

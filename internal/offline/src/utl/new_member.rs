@@ -1,17 +1,16 @@
 //! The flags that describe the member that a restore creates, and how to start it afterwards.
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
-use anyhow::{Context as _, Error, Result};
+use anyhow::{Error, Result};
 use clap::Args;
 use serde_json::json;
-use varve_machine::EngineKind;
 use varve_settings::flags::Flags;
 use varve_settings::identity::{self, DEFAULT_INITIAL_CLUSTER};
 use varve_settings::sources::{self, Request};
 use varve_settings::{Environment, certs_dir, parse_engine};
-use varve_state::database::{Database, EngineOptions};
-use varve_state::layout::DataDir;
+use varve_state::recover::{self, BuildError, Built, Bump, ClusterId, NewCluster, Source};
 use varve_state::{Identity, InitialCluster, MemberPlace};
 use varve_syntax::{Url, shell};
 use varve_vfs::owner;
@@ -22,9 +21,9 @@ use crate::console::Console;
 const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive (with a new URL, \
     unless the data came from that archive), and start it with: varve";
 
-/// The flags that `promote` shares with the restores.
+/// The flags that only Varve has.
 #[derive(Args, Debug)]
-pub(super) struct ServerFlags {
+struct ServerFlags {
     /// The server's --certs-dir, from which the member's name is derived
     #[arg(long, value_name = "DIR")]
     certs_dir: Option<String>,
@@ -33,7 +32,7 @@ pub(super) struct ServerFlags {
     advertise_host: Option<String>,
     /// The server's configuration file. This command's other flags override its keys
     #[arg(long, value_name = "FILE")]
-    pub(super) config_file: Option<String>,
+    config_file: Option<String>,
 }
 
 #[derive(Args, Debug)]
@@ -68,26 +67,26 @@ pub(super) struct NewMember {
 }
 
 /// The server's flags that were typed for this command. Each has its name and its value, if any.
-pub(super) struct Typed<'a> {
-    pub(super) texts: Vec<(&'static str, Option<&'a str>)>,
-    pub(super) data_dir: Option<&'a Path>,
-    pub(super) wal_dir: Option<&'a Path>,
+struct Typed<'a> {
+    texts: Vec<(&'static str, Option<&'a str>)>,
+    data_dir: Option<&'a Path>,
+    wal_dir: Option<&'a Path>,
 }
 
 /// What the server would make of the same flags.
-pub(super) struct Derived {
+struct Derived {
     flags: Flags,
-    pub(super) member: identity::Identity,
+    member: identity::Identity,
     /// How to start the member.
     start: String,
 }
 
 impl ServerFlags {
-    pub(super) fn are_given(&self) -> bool {
+    fn are_given(&self) -> bool {
         self.certs_dir.is_some() || self.advertise_host.is_some() || self.config_file.is_some()
     }
 
-    pub(super) fn derive(&self, typed: &Typed<'_>) -> Result<Derived> {
+    fn derive(&self, typed: &Typed<'_>) -> Result<Derived> {
         let mut flags = Flags::default();
         if let Some(file) = &self.config_file
             && let Request::Run(read, _) =
@@ -170,7 +169,7 @@ impl ServerFlags {
 
 impl Derived {
     /// Prints the members of the new cluster, and what to do next.
-    pub(super) fn report(&self, cluster: &InitialCluster, console: &mut Console<'_>) -> Result<()> {
+    fn report(&self, cluster: &InitialCluster, console: &mut Console<'_>) -> Result<()> {
         let members = cluster.to_string();
         let members = varve_syntax::escape(&members);
         if cluster.len() > 1 {
@@ -200,7 +199,7 @@ impl Derived {
     }
 }
 
-pub(super) fn join(urls: &[Url]) -> String {
+fn join(urls: &[Url]) -> String {
     urls.iter()
         .map(Url::to_string)
         .collect::<Vec<_>>()
@@ -209,17 +208,16 @@ pub(super) fn join(urls: &[Url]) -> String {
 
 /// The member to create.
 pub(super) struct Destination {
-    pub(super) place: MemberPlace,
-    pub(super) identity: Identity,
+    place: MemberPlace,
+    pub(super) new: NewCluster,
     cluster: InitialCluster,
-    engine: Option<EngineKind>,
     derived: Derived,
 }
 
 impl NewMember {
     /// # Errors
     /// The flags do not describe a cluster that this member belongs to.
-    pub(super) fn destination(&self, data_dir: Option<&Path>) -> Result<Destination> {
+    pub(super) fn destination(&self, data_dir: Option<&Path>, bump: Bump) -> Result<Destination> {
         let derived = self.server.derive(&Typed {
             texts: vec![
                 ("name", self.name.as_deref()),
@@ -250,12 +248,17 @@ impl NewMember {
         cluster
             .verify(&member.name, &member.peer_urls)
             .map_err(Error::msg)?;
-        let engine = flags.backend.as_deref();
+        let engine = flags.backend.as_deref().map(parse_engine).transpose()?;
+        let identity = Identity::new(&member.name, &cluster, &flags.initial_cluster_token());
+        let mut new = NewCluster::new(
+            identity.map_err(Error::msg)?,
+            ClusterId::Derived,
+            SystemTime::now(),
+        );
+        (new.bump, new.engine) = (bump, engine.unwrap_or(new.engine));
         Ok(Destination {
-            engine: engine.map(parse_engine).transpose()?,
             place: MemberPlace::new(member.data_dir.clone(), member.wal_dir.as_deref()),
-            identity: Identity::new(&member.name, &cluster, &flags.initial_cluster_token())
-                .map_err(Error::msg)?,
+            new,
             cluster,
             derived,
         })
@@ -273,25 +276,43 @@ impl Destination {
         &self.derived.member.data_dir
     }
 
-    pub(super) fn has_peers(&self) -> bool {
-        self.cluster.len() > 1
+    pub(super) fn check_is_empty(&self) -> Result<()> {
+        Ok(self.place.check_is_empty(&owner::preserving_fs())?)
     }
 
-    /// Converts the restored B+tree if the member uses another engine, and prints what to do next.
-    pub(super) fn finish(&self, console: &mut Console<'_>) -> Result<()> {
-        if let Some(engine) = self.engine.filter(|engine| *engine != EngineKind::Btree) {
-            let snap = DataDir::new(self.data_dir(), None).snap;
-            Database::find(
-                &owner::preserving_fs(),
-                &snap,
-                None,
-                EngineOptions::default(),
-            )
-            .and_then(|database| database.convert(engine, &mut |_| ()))
-            .with_context(|| {
-                let command = varve_state::conversion_command(&snap, engine);
-                format!("failed to convert the restored database (to retry, run `{command}`)")
-            })?;
+    pub(super) fn restore(
+        &self,
+        source: Source,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Built, BuildError> {
+        recover::restore(
+            &owner::preserving_fs(),
+            source,
+            &self.place,
+            &self.new,
+            progress,
+        )
+    }
+
+    /// Prints the new revision, and what to do next. `same` tells the other members how to select the same data.
+    pub(super) fn report(
+        &self,
+        built: &Built,
+        same: &str,
+        console: &mut Console<'_>,
+    ) -> Result<()> {
+        if built.bump() > 0 {
+            console.note(&format_args!(
+                "the new cluster continues at revision {} (--bump-revision {}); earlier ones are compacted",
+                built.revision,
+                built.bump()
+            ))?;
+        }
+        if self.cluster.len() > 1 {
+            console.note(&format_args!(
+                "restore the other members {same} --bump-revision {}",
+                built.bump()
+            ))?;
         }
         self.derived.report(&self.cluster, console)
     }

@@ -6,40 +6,42 @@ use varve_raftnode::Fatal;
 /// The point that a replay reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Reached {
+    /// The last entry applied.
+    pub index: u64,
     /// The store's revision.
     pub revision: i64,
     /// The Unix time of that state, in milliseconds.
     pub time_ms: u64,
-    /// The number of entries applied after the base snapshot.
-    pub entries: u64,
 }
 
-/// The result of a restore or a trial restore.
+/// The result of a replay.
 #[derive(Clone, Debug, Default)]
 #[non_exhaustive]
 pub struct Recovered {
     /// The last entry applied, and the revision before any bump.
     pub position: Position,
-    /// The Unix time of that state, in milliseconds.
+    /// The Unix time of that state in milliseconds, if it is from an archive.
     pub time_ms: u64,
     /// The number of entries applied after the base snapshot.
     pub entries: u64,
-    /// The new cluster's ID. `None` for a trial restore.
-    pub cluster_id: Option<u64>,
     /// The HashKV of the result. Only a trial restore computes it.
     pub hash: Option<u32>,
     /// The revisions at which the replay matched a hash of the live member.
     pub matched_revisions: Vec<i64>,
+    /// What proves that a WAL continues its snapshot.
+    pub evidence: Vec<String>,
+    /// The unreadable objects of an archive for which the replay used others.
+    pub skipped: Vec<String>,
     /// Limits of the result that the operator must know.
     pub warnings: Vec<String>,
 }
 
 impl Recovered {
-    pub(super) fn reached(&self) -> Reached {
+    pub(crate) fn reached(&self) -> Reached {
         Reached {
+            index: self.position.index,
             revision: self.position.revision,
             time_ms: self.time_ms,
-            entries: self.entries,
         }
     }
 }
@@ -84,8 +86,8 @@ pub enum ReplayError {
     /// The other members of the new cluster were restored earlier, and have already started a new history.
     #[error(
         "the other members of this cluster were already restored and started. To join them, restore the same point \
-         with --timeline {parent} --to-index {index} and the same --bump-revision. To restore all members again, pass \
-         --timeline {history} to each"
+         with --timeline {parent} --to-index {index}, and their --bump-revision if they had one. To restore all members \
+         again, pass --timeline {history} to each"
     )]
     #[non_exhaustive]
     AlreadyRestored {

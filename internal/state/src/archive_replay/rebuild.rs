@@ -11,9 +11,8 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 use super::outcome::ReplayError;
-use super::replay::{apply_chain, open};
+use super::replay::{apply, apply_chain, open};
 use crate::layout::DB;
-use crate::replay::offline::apply_entry;
 use crate::stored_log::is_conf_change;
 
 /// Consecutive committed entries, which need not fit in memory.
@@ -88,10 +87,9 @@ impl Rebuild<'_> {
             index,
             error: error.into(),
         };
-        let manual = chain.is_none();
         let mut applier = if let Some(chain) = chain {
             let mut base = chain.fetch_base(self.fs, &path, &mut |_| ())?;
-            let mut applier = open(self.fs, self.dir, Some(&base), manual)?;
+            let mut applier = open(self.fs, self.dir, Some(&base), false)?;
             applier.parts.verdicts = self.verdicts(members);
             let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
             let mut own = Position::default();
@@ -109,16 +107,13 @@ impl Rebuild<'_> {
             }
             applier
         } else {
-            open(self.fs, self.dir, None, manual)?
+            open(self.fs, self.dir, None, true)?
         };
         applier.parts.verdicts = self.verdicts(members);
         self.entries.each(&mut |entry| {
             let index = entry.index;
             if index == applier.applied + 1 && index <= self.index {
-                apply_entry(&mut applier, entry)
-                    .map_err(|error| ReplayError::Entry { index, error })?;
-                let store = &applier.parts.store;
-                while manual && store.step_compaction().map_err(StartError::from)? {}
+                apply(&mut applier, entry)?;
             }
             Ok(())
         })?;

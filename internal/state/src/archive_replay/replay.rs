@@ -8,6 +8,7 @@ use varve_machine::apply::Applier;
 use varve_machine::apply::conf_change::learner_count;
 use varve_machine::apply::v2_store::has_user_data;
 use varve_mvcc::store::Store;
+use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
@@ -15,15 +16,15 @@ use varve_vfs::DynFs;
 use super::outcome::{Recovered, ReplayError};
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::layout::DB;
-use crate::replay::offline::{applier_without_log, apply_entry, open_store};
+use crate::replay::Log;
+use crate::replay::offline::{applier_without_log, apply_entry, finish_compaction, open_store};
 
 /// The result of a replay, apart from the database.
-pub(super) struct Replayed {
-    pub(super) recovered: Recovered,
-    /// The archived cluster's membership.
-    pub(super) cluster: Cluster,
-    /// The v2 store, if it holds user data.
-    pub(super) v2: Option<V2Store>,
+pub(crate) struct Replayed {
+    pub(crate) recovered: Recovered,
+    /// The old cluster's membership.
+    pub(crate) cluster: Cluster,
+    pub(crate) v2: V2Store,
 }
 
 /// What a replay needs in addition to the database.
@@ -35,41 +36,65 @@ struct ExtraState<'a> {
     v2: &'a serde_json::value::RawValue,
 }
 
-/// Creates `dir/db` with the state at the chain's target. Fails if that contradicts a hash that a member recorded.
-pub(super) fn replay(
+/// Replays the chain in the empty directory `scratch`, and compares the result with the hashes that the live member
+/// recorded. The caller deletes the directory.
+pub fn trial_restore(
+    fs: &DynFs,
+    chain: &mut Chain,
+    scratch: &Path,
+    progress: &mut dyn FnMut(u64),
+) -> Result<Recovered, ReplayError> {
+    Ok(replay(fs, scratch, Some(chain), None, true, progress)?.recovered)
+}
+
+/// Creates `dir/db` from the chain, or else from the empty state, and continues with `wal` up to its index. Fails if that
+/// contradicts a hash that a member recorded. `progress` receives the size of each download.
+pub(crate) fn replay(
     fs: &DynFs,
     dir: &Path,
-    chain: &mut Chain,
+    chain: Option<&mut Chain>,
+    wal: Option<(&Log, u64)>,
     hashes_result: bool,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Replayed, ReplayError> {
-    let mut base = chain.fetch_base(fs, &dir.join(DB), progress)?;
-    let mut applier = open(fs, dir, Some(&base), false)?;
-    let mut recovered = apply_chain(&mut applier, chain, &mut base, progress)?;
-    let store = &applier.parts.store;
-    recovered.warnings.extend(chain.doubt());
+    let (mut recovered, mut version_1) = (Recovered::default(), None);
+    let mut applier = if let Some(chain) = chain {
+        let mut base = chain.fetch_base(fs, &dir.join(DB), progress)?;
+        let mut applier = open(fs, dir, Some(&base), false)?;
+        recovered = apply_chain(&mut applier, chain, &mut base, progress)?;
+        recovered.warnings.extend(chain.doubt());
+        recovered.skipped = chain.skipped();
+        version_1 = base.extra.is_none().then(|| chain.target());
+        applier
+    } else {
+        open(fs, dir, None, false)?
+    };
+    let store = applier.parts.store.clone();
+    if let Some((log, last)) = wal {
+        for entry in log.between(applier.applied, last) {
+            let entry = entry.map_err(|error| StartError::Other(error.to_string()))?;
+            apply(&mut applier, &entry)?;
+            recovered.position = recovered.position.after(&[entry], store.revision());
+        }
+    }
     if hashes_result {
         recovered.hash = Some(store.hash_kv(0).map_err(StartError::from)?.hash);
     }
-    store.close().map_err(StartError::from)?;
+    (finish_compaction(&store).and_then(|()| store.close())).map_err(StartError::from)?;
 
-    let mut v2 = Some(std::mem::replace(
-        &mut *applier.parts.v2.write(),
-        V2Store::new(),
-    ))
-    .filter(has_user_data);
-    let cluster = applier.parts.cluster.read().clone();
-    if base.extra.is_none() {
-        if v2.take().is_some() || !applier.rows_are_authoritative {
+    let mut v2 = std::mem::take(&mut *applier.parts.v2.write());
+    if let Some(target) = version_1 {
+        if has_user_data(&std::mem::take(&mut v2)) || !applier.rows_are_authoritative {
             recovered.warnings.push(
                 "a version 1 archive cannot restore v2 API keys; any that existed are lost"
                     .to_owned(),
             );
         }
-        if matches!(chain.target(), Target::Time(_)) {
+        if matches!(target, Target::Time(_)) {
             recovered.warnings.push("a version 1 archive has no record of partitions or clock steps; check the restored revision".to_owned());
         }
     }
+    let cluster = applier.parts.cluster.read().clone();
     Ok(Replayed {
         recovered,
         cluster,
@@ -77,7 +102,13 @@ pub(super) fn replay(
     })
 }
 
-pub(crate) fn apply_chain(
+pub(super) fn apply(applier: &mut Applier, entry: &Entry) -> Result<(), ReplayError> {
+    let index = entry.index;
+    apply_entry(applier, entry).map_err(|error| ReplayError::Entry { index, error })?;
+    Ok(finish_compaction(&applier.parts.store).map_err(StartError::from)?)
+}
+
+pub(super) fn apply_chain(
     applier: &mut Applier,
     chain: &mut Chain,
     base: &mut Base,
@@ -107,10 +138,7 @@ pub(crate) fn apply_chain(
         progress(chain.replayed_bytes() - bytes);
         recovered.time_ms = frame.time_ms;
         for entry in frame.entries.chunks(1) {
-            apply_entry(applier, &entry[0]).map_err(|error| ReplayError::Entry {
-                index: entry[0].index,
-                error,
-            })?;
+            apply(applier, &entry[0])?;
             recovered.position = recovered.position.after(entry, store.revision());
             recovered.entries += 1;
             compare_hashes(&store, &mut base.checkpoints, &mut recovered)?;
@@ -178,8 +206,8 @@ fn compare_hashes(
 }
 
 /// Opens the state machine of the archived member, with its original membership: conf changes advance the v2 index.
-/// Without a base, the state is empty.
-pub(crate) fn open(
+/// Without a base, the state is empty. With `manual`, commits happen on the calling thread too.
+pub(super) fn open(
     fs: &DynFs,
     dir: &Path,
     base: Option<&Base>,
@@ -195,7 +223,7 @@ pub(crate) fn open(
         manual,
         ..BackendOptions::default()
     };
-    let store = open_store(Backend::open(engine, backend)?, manual)?;
+    let store = open_store(Backend::open(engine, backend)?, true)?;
     if base.is_some_and(|base| {
         (durable_index, store.revision()) != (base.position.index, base.position.revision)
     }) {

@@ -1,6 +1,6 @@
 //! Turns a member's files into the state that it starts with: the database, the entries, the v2 base and the membership.
 //!
-//! The server executes the [`Plan`], `varve preflight` and `varveutl verify` print it, and `varveutl promote` runs it on
+//! The server executes the [`Plan`], `varve preflight` and `varveutl verify` print it, and `varve recover` runs it on
 //! a copy. Nothing here writes. `docs/ARCHITECTURE.md` lists the policies in which the four differ.
 use std::collections::BTreeSet;
 use std::fmt;

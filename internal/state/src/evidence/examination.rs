@@ -167,8 +167,9 @@ impl Files {
 
         let restored_at = self.restore_snapshot()?;
         let is_fresh = is_fresh_restore(&stored, restored_at);
-        let receipt = self.dir.promotion_receipt();
-        let had_data = restored_at.is_some() || self.exists(&receipt)?;
+        let had_data = restored_at.is_some()
+            || self.exists(&self.dir.provenance())?
+            || self.exists(&self.dir.promotion_receipt())?;
         let has_stray_wal = (is_fresh || applied == 0 && had_data) && self.stray_wal()?.is_some();
         let lacks_member = |members: &Cluster| {
             let wal = scan.metadata.as_ref();

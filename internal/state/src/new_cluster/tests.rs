@@ -1,3 +1,5 @@
+use varve_backend::{Direction, KeyRange};
+use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_vfs::{CrashRule, Fault, OpenOptions, SimFs};
 
 use super::*;
@@ -26,15 +28,27 @@ fn identity() -> Identity {
     Identity::new("a", &cluster.unwrap(), "token").unwrap()
 }
 
+/// Creates a member from the B+tree file that `fill` writes.
+fn create(
+    fs: &DynFs,
+    place: &MemberPlace,
+    fill: impl FnOnce(&Path) -> Result<(), StartError>,
+) -> Result<(), StartError> {
+    create_with(fs, place, &identity(), |staged| {
+        fill(&staged.db())?;
+        let engine =
+            BtreeEngine::open_unverified(fs.clone(), staged.db(), BtreeOptions::default())?;
+        adopt(&engine, &identity(), Some(1007))?;
+        let (cluster_id, v2) = (1, None);
+        Ok((InitialState { cluster_id, v2 }, ()))
+    })
+}
+
 fn restore(fs: &SimFs, wal_dir: Option<&str>) -> Result<(), StartError> {
     let fs = fs.shared();
     let place = MemberPlace::new("/data".into(), wal_dir.map(Path::new));
-    let changes = Changes {
-        revision_bump: Some(1000),
-        map_bytes: 0,
-    };
     place.check_is_empty(&fs)?;
-    create(&fs, &place, &identity(), changes, |to| {
+    create(&fs, &place, |to| {
         let copy = || {
             let database = fs.read("/backup".as_ref())?;
             let file = fs.open(to, OpenOptions::create_new())?;
@@ -236,8 +250,8 @@ fn a_concurrent_restore_fails_without_disturbing_the_first() {
     let place = MemberPlace::new(dir.path().join("data"), None);
     let backup = disk().shared().read("/backup".as_ref()).unwrap();
     let fill = |to: &Path| std::fs::write(to, &backup).map_err(unusable(to));
-    create(&fs, &place, &identity(), Changes::default(), |to| {
-        let second = create(&fs, &place, &identity(), Changes::default(), fill);
+    create(&fs, &place, |to| {
+        let second = create(&fs, &place, fill);
         assert!(second.unwrap_err().to_string().contains("in progress"));
         fill(to)
     })
@@ -327,7 +341,7 @@ fn data_that_arrives_during_a_restore_is_kept() {
         durable::write_file(&*fs, &received, b"data", 0o600).unwrap();
         fs.rename("/backup".as_ref(), to).map_err(unusable(to))
     };
-    create(&fs, &place, &identity(), Changes::default(), fill).unwrap_err();
+    create(&fs, &place, fill).unwrap_err();
     assert_eq!(fs.read(&received).unwrap(), b"data");
 }
 

@@ -1,244 +1,388 @@
-//! Creates a member from the chosen data, with the replays that the restore commands use.
-use std::error::Error;
+//! Creates a member from the chosen data, and decides its revision and its cluster ID.
 use std::path::Path;
+use std::sync::Arc;
+use std::time::SystemTime;
 
 use varve_archive::{Origin, Position, Target};
-use varve_backend::{Direction, KeyRange, copy};
+use varve_backend::{Direction, Engine, KeyRange, Snapshot, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_machine::EngineKind;
+use varve_machine::apply::compat::check_cluster_version;
+use varve_machine::apply::downgrade::Downgrade;
+use varve_machine::apply::stored_cluster::Rows;
 use varve_machine::apply::v2_store::has_user_data;
+use varve_machine::{CompatVersion, EngineKind, StartError};
 use varve_mvcc::schema;
-use varve_raftnode::membership::Cluster;
+use varve_raftnode::Fatal;
+use varve_raftnode::membership::{Cluster, to_json};
 use varve_v2store::Store as V2Store;
+use varve_vfs::durable;
 
 use super::candidate::Method;
 use super::provenance::Recovery;
-use super::{Chosen, Provenance};
-use crate::archive_replay::replay::{apply_chain, open};
+use super::source::{Wal, last_position};
+use super::{Bump, Chosen, Provenance};
+use crate::archive_replay::outcome::{Recovered, ReplayError};
+use crate::archive_replay::replay::replay;
 use crate::database::{Database, EngineOptions};
 use crate::layout::{DB, DataDir, REPLAY_SCRATCH, unusable};
-use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
-use crate::replay::RollForward;
-use crate::replay::offline::apply_entries;
-use crate::side_file::SideFile;
+use crate::new_cluster::{Identity, InitialState, MemberPlace, adopt, create_with};
+use crate::replay::{Error as WalError, RollForward};
 
-type Failure = Box<dyn Error>;
+/// Takes the place of the revision in a restore's ID.
+const ANY_REVISION: i64 = -1;
+
+/// How the new cluster gets its ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClusterId {
+    /// For a recovery, so that no old member and no other recovery has it.
+    Random(u64),
+    /// For a restore, which the operator may repeat on each member. It depends on the token, the members, the data's
+    /// position and the new revision, so members that differ in any of these reject each other.
+    Derived,
+}
 
 /// What a source does not decide.
 #[derive(Debug)]
 pub struct NewCluster {
     pub identity: Identity,
-    /// It must be random, so that no old member and no other recovery has it.
-    pub cluster_id: u64,
-    /// The result of [`super::Bump::revision`].
-    pub revision: i64,
+    pub cluster_id: ClusterId,
+    pub bump: Bump,
+    pub now: SystemTime,
     pub engine: EngineKind,
+    /// For the conversion to `engine`.
+    pub options: EngineOptions,
+    /// The address space to map a B+tree file into. With 0, it is not mapped.
+    pub map_bytes: u64,
 }
 
 /// The result of [`Chosen::build`].
 #[derive(Clone, Debug)]
 pub struct Built {
-    /// The revision of the data, before the bump.
-    pub old_revision: i64,
+    /// The data, with its revision before the bump.
+    pub data: Recovered,
+    pub cluster_id: u64,
     pub revision: i64,
     /// The size that counts against the quota.
     pub bytes: u64,
     pub has_alarm: bool,
-    pub warnings: Vec<String>,
-    /// The old cluster's members, if they were replayed. Only then does an archive show them.
+    /// The members in the data. Only the build finds those of an archive.
     pub old_members: Option<Cluster>,
 }
 
+#[derive(Debug, thiserror::Error)]
+pub enum BuildError {
+    #[error(transparent)]
+    Archive(#[from] ReplayError),
+    #[error(transparent)]
+    Wal(#[from] WalError),
+    #[error(transparent)]
+    Snapshot(Fatal),
+    #[error(transparent)]
+    Member(#[from] StartError),
+}
+
 /// The data before it is adopted by the new cluster.
+#[derive(Default)]
 struct Filled {
-    position: Position,
+    /// `None` for a snapshot that nothing was applied to.
+    replayed: Option<Recovered>,
+    /// `None` for a B+tree file without checksums.
     database: Option<Database>,
     v2: Option<V2Store>,
     members: Option<Cluster>,
-    warnings: Vec<String>,
+}
+
+impl NewCluster {
+    /// With the default revision and engine.
+    pub fn new(identity: Identity, cluster_id: ClusterId, now: SystemTime) -> Self {
+        Self {
+            identity,
+            cluster_id,
+            bump: Bump::default(),
+            now,
+            engine: EngineKind::Btree,
+            options: EngineOptions::default(),
+            map_bytes: 0,
+        }
+    }
+
+    fn is_restore(&self) -> bool {
+        self.cluster_id == ClusterId::Derived
+    }
+
+    fn has_peers(&self) -> bool {
+        self.identity.member_ids().len() > 1
+    }
+
+    fn cluster_id(&self, position: Position, revision: Option<i64>, is_replayed: bool) -> u64 {
+        let of_token = self.identity.cluster_id();
+        match (self.cluster_id, revision) {
+            (ClusterId::Random(id), _) => id,
+            (ClusterId::Derived, Some(revision)) => position.cluster_id(of_token, revision),
+            // etcd has no such restore, and it can reach another point on each member.
+            (ClusterId::Derived, None) if is_replayed && self.has_peers() => {
+                position.cluster_id(of_token, 0)
+            }
+            (ClusterId::Derived, None) => of_token,
+        }
+    }
+}
+
+impl Built {
+    /// The `--bump-revision` with which a restore of the same data gives this result.
+    pub fn bump(&self) -> i64 {
+        self.revision - self.data.position.revision
+    }
 }
 
 impl Chosen<'_> {
-    /// Creates the data directory `root`, with its WAL in `member/wal`. `progress` receives the bytes copied so far.
+    /// Creates the member in `place`. A failure leaves none behind. `progress` receives the bytes copied so far.
     pub fn build(
         &self,
-        root: &Path,
+        place: &MemberPlace,
         new: &NewCluster,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<Built, Failure> {
-        let (fs, revision) = (&self.survey.request.fs, new.revision);
-        let place = MemberPlace::new(root.to_owned(), None);
-        let changes = Changes {
-            revision_bump: Some(1),
-            ..Changes::default()
-        };
-        let (old_revision, old_members, warnings) =
-            create_with(fs, &place, changes, |member_dir, path| {
-                let Filled {
-                    position,
-                    database,
-                    v2,
-                    members,
-                    warnings,
-                } = self.fill(member_dir, path, progress)?;
-                let (_, planned) = self.candidate.log_end;
-                if planned > 0 && position.index != planned || position.revision >= revision {
-                    return Err(Failure::from(format!(
-                        "the data has changed since the plan: it ends at index {} and revision {}",
-                        position.index, position.revision
-                    )));
-                }
-                self.origin(position, new.cluster_id).save(fs, member_dir)?;
-                let initial = InitialState {
-                    identity: new.identity.clone(),
-                    database,
-                    cluster_id: new.cluster_id,
-                    revision: revision - 1,
-                    v2: v2.filter(has_user_data),
-                };
-                Ok((initial, (position.revision, members, warnings)))
-            })?;
+    ) -> Result<Built, BuildError> {
+        let fs = &self.survey.request.fs;
+        create_with(fs, place, &new.identity, |staged| {
+            let mut filled = self.fill(staged, &new.identity, progress)?;
+            let v2 = filled.v2.take().filter(has_user_data);
+            let mut built = self.adopt(staged, filled, new)?;
+            self.record(staged, &built, new)?;
+            let database = Database::find(fs, &staged.snap, None, new.options.clone())?;
+            if database.kind != new.engine {
+                built.bytes = database.convert(new.engine, &mut |_| ())?.bytes_after;
+            }
+            let cluster_id = built.cluster_id;
+            Ok((InitialState { cluster_id, v2 }, built))
+        })
+    }
 
-        let dir = DataDir::new(root, None);
-        let unserved = self.base().unserved.as_ref();
-        let (source_revision, served_revision) = unserved
-            .map_or((old_revision, old_revision), |it| {
-                (it.provenance.source_revision, it.served_revision)
-            });
-        let recovery = Recovery {
-            provenance: Provenance {
-                cluster_id: new.cluster_id,
-                revision,
-                source_cluster_id: self.cluster_id(),
-                source_end: self.served().end,
-                source_revision,
-                restore_id: None,
-            },
-            source_members: self.members().or(old_members.as_ref()).cloned(),
-            replaced_members: self.survey.own_members().cloned(),
-            served_revision: served_revision.max(self.survey.own_end().revision),
+    /// Gives the database its new members and revision.
+    fn adopt(
+        &self,
+        staged: &DataDir,
+        filled: Filled,
+        new: &NewCluster,
+    ) -> Result<Built, StartError> {
+        let options = BtreeOptions {
+            initial_map_bytes: new.map_bytes,
+            // Opening reads every page once, and mapped pages would stay in the process's memory.
+            mmap: new.map_bytes > 0,
+            ..BtreeOptions::default()
         };
-        SideFile::PROVENANCE.write(fs, &dir, &recovery)?;
-
-        let find = || Database::find(fs, &dir.snap, None, EngineOptions::default());
-        if find()?.kind != new.engine {
-            find()?.convert(new.engine, &mut |_| ())?;
+        let fs = self.survey.request.fs.clone();
+        let engine: Arc<dyn Engine> = match &filled.database {
+            Some(database) => database.open()?,
+            None => Arc::new(BtreeEngine::open_unverified(fs, staged.db(), options)?),
+        };
+        let (snapshot, is_replayed) = (engine.snapshot()?, filled.replayed.is_some());
+        let mut data = filled.replayed.unwrap_or_default();
+        if !is_replayed {
+            data.position = last_position(&*snapshot)?;
         }
-        let engine = find()?.inspect()?.ok_or("the new database is missing")?;
-        let snapshot = engine.snapshot()?;
+        let (position, (_, planned)) = (data.position, self.candidate.log_end);
+        if planned > 0 && position.index != planned {
+            return Err(StartError::Other(format!(
+                "the data has changed since the plan: it ends at index {} and revision {}",
+                position.index, position.revision
+            )));
+        }
+        let highest = self.survey.highest_revision().max(position.revision);
+        // The members of one restore must agree, although each replaces another directory.
+        let is_exact = new.is_restore() && new.bump != Bump::Clock;
+        let bumped = if is_exact { position.revision } else { highest };
+        let revision = new
+            .bump
+            .revision(bumped, new.now)
+            .map_err(StartError::Other)?;
+        if let Some(revision) = revision.filter(|it| *it <= highest) {
+            data.warnings.push(format!(
+                "the new cluster continues at revision {revision}, but an earlier one has reached {highest}. Omit \
+                 --bump-revision unless no client remembers that"
+            ));
+        }
+        data.warnings.extend(version_warning(&*snapshot)?);
         let has_alarm = snapshot
             .scan(schema::ALARM, &KeyRange::all(), Direction::Forward)?
             .next()?
             .is_some();
+        let old_members = filled
+            .members
+            .or_else(|| Some(Rows::of_snapshot(&*snapshot).ok()?.cluster));
+        drop(snapshot);
+        adopt(&*engine, &new.identity, revision)?;
+        engine.prepare_reopening();
         Ok(Built {
-            old_revision,
-            revision,
+            data,
+            cluster_id: new.cluster_id(position, revision, is_replayed),
+            revision: revision.unwrap_or(position.revision),
             bytes: engine.sizes().total_bytes,
             has_alarm,
             old_members,
-            warnings,
         })
     }
 
-    /// `path` is the B+tree file in `member_dir`.
+    /// Writes the side files that say where the data is from.
+    fn record(&self, staged: &DataDir, built: &Built, new: &NewCluster) -> Result<(), ReplayError> {
+        let (fs, base, position) = (&self.survey.request.fs, self.base(), built.data.position);
+        if let Some(archived) = &base.archive
+            && archived.checks.reject_repeated_restore
+            && new.has_peers()
+        {
+            let chain = archived.chain.borrow();
+            chain.check_identity_is_new(built.cluster_id, new.identity.member_id())?;
+        }
+        // A restore of a snapshot does not know the member's archive.
+        if !new.is_restore() || base.archive.is_some() {
+            self.origin(position, built.cluster_id)
+                .save(fs, &staged.member())?;
+        }
+        let (source_end, source_revision, served_revision) = match &base.unserved {
+            Some(it) => (
+                it.provenance.source_end,
+                it.provenance.source_revision,
+                it.served_revision,
+            ),
+            None if self.candidate.log_end.1 > 0 => {
+                (self.candidate.log_end, position.revision, position.revision)
+            }
+            None => (
+                (position.term, position.index),
+                position.revision,
+                position.revision,
+            ),
+        };
+        let restore_id = position.cluster_id(new.identity.cluster_id(), ANY_REVISION);
+        let recovery = Recovery {
+            provenance: Provenance {
+                cluster_id: built.cluster_id,
+                revision: built.revision,
+                source_cluster_id: self.cluster_id(),
+                source_end,
+                source_revision,
+                restore_id: (new.is_restore() && new.has_peers()).then_some(restore_id),
+            },
+            source_members: self.members().or(built.old_members.as_ref()).cloned(),
+            replaced_members: self.survey.own_members().cloned(),
+            served_revision: served_revision.max(self.survey.own_end().revision),
+            is_restore: new.is_restore(),
+        };
+        let path = staged.provenance();
+        let written = durable::write_file(&**fs, &path, to_json(&recovery).as_bytes(), 0o600);
+        Ok(written.map_err(unusable(&path))?)
+    }
+
     fn fill(
         &self,
-        member_dir: &Path,
-        path: &Path,
+        staged: &DataDir,
+        identity: &Identity,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<Filled, Failure> {
+    ) -> Result<Filled, BuildError> {
         match (self.candidate.method, &self.base().member) {
             (Method::Member, Some((member, _))) => {
-                let (database, replayed) = member.copy_to(member_dir, false, progress)?;
-                let mut position = Position::default();
-                (position.index, position.revision) =
-                    (replayed.recency.index, replayed.recency.revision);
+                let (database, replayed) = member.copy_to(&staged.snap, progress)?;
                 Ok(Filled {
-                    position,
+                    replayed: Some(Recovered {
+                        position: replayed.position,
+                        ..Recovered::default()
+                    }),
                     database: Some(database),
                     v2: Some(replayed.v2),
-                    members: None,
-                    warnings: Vec::new(),
+                    members: Some(replayed.cluster),
                 })
             }
-            (Method::Database, _) => self.roll_forward(path, progress),
-            _ => self.replay(path, progress),
+            (Method::Database, _) => self.roll_forward(&staged.db(), progress),
+            _ => self.replay(staged, identity, progress),
         }
     }
 
-    fn roll_forward(&self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Filled, Failure> {
-        let (request, base) = (self.survey.request, self.base().database.as_ref());
-        let base = base.expect("the method needs a database");
-        let engine =
-            BtreeEngine::open_unverified(request.fs.clone(), path, BtreeOptions::default())?;
-        copy(&*base.engine.snapshot()?, &engine, progress)?;
-        engine.close()?;
-        drop(engine);
-        let (mut position, mut warnings) = (base.position, Vec::new());
-        if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
-            let mut roll = RollForward {
-                log: wal.log()?,
+    /// Begins with a snapshot or a database, which it writes to `path` as a B+tree file.
+    fn roll_forward(
+        &self,
+        path: &Path,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Filled, BuildError> {
+        let (request, base) = (self.survey.request, self.base());
+        let mut wal = None;
+        if let Some(given) = &base.snapshot {
+            let mut given = given.borrow_mut();
+            (given.copy)(path).map_err(BuildError::Snapshot)?;
+            wal = given.wal.take();
+        } else if let Some(database) = &base.database {
+            let mut write = || {
+                let options = BtreeOptions::default();
+                let engine = BtreeEngine::open_unverified(request.fs.clone(), path, options)?;
+                copy(&*database.engine.snapshot()?, &engine, progress)?;
+                engine.close()
+            };
+            write().map_err(StartError::from)?;
+        }
+        if let Some(surveyed) = self.candidate.wal_in(&self.survey.sources) {
+            wal = Some(RollForward {
+                log: surveyed.log()?,
                 database: None,
-                scratch: &request.scratch,
-                target: Target::Index(self.candidate.log_end.1),
+                scratch: request.scratch.clone(),
+                target: match request.target {
+                    Target::Latest => Target::Index(self.candidate.log_end.1),
+                    target => target,
+                },
                 // The candidate has its proof. An entry on which etcd's releases differ becomes a warning.
                 allows_unproven: true,
-                includes_uncommitted: true,
-                revision_bump: None,
-            };
-            let rolled = roll.apply_to(&request.fs, path)?;
-            (position, warnings) = (rolled.position, rolled.warnings);
+                includes_uncommitted: !request.committed_only,
+            });
         }
+        let rolled = wal
+            .map(|mut it| it.apply_to(&request.fs, path))
+            .transpose()?;
         Ok(Filled {
-            position,
-            database: None,
-            v2: None,
-            members: None,
-            warnings,
+            replayed: rolled.map(|rolled| Recovered {
+                position: rolled.position,
+                entries: rolled.entries,
+                evidence: rolled.evidence,
+                warnings: rolled.warnings,
+                ..Recovered::default()
+            }),
+            ..Filled::default()
         })
     }
 
     /// Begins with the archive, or else with the empty state.
-    fn replay(&self, path: &Path, progress: &mut dyn FnMut(u64)) -> Result<Filled, Failure> {
-        let (fs, scratch) = (&self.survey.request.fs, path.with_file_name(REPLAY_SCRATCH));
+    fn replay(
+        &self,
+        staged: &DataDir,
+        identity: &Identity,
+        progress: &mut dyn FnMut(u64),
+    ) -> Result<Filled, BuildError> {
+        let (fs, scratch) = (&self.survey.request.fs, staged.snap.join(REPLAY_SCRATCH));
         fs.create_dir_all(&scratch, 0o700)
             .map_err(unusable(&scratch))?;
-        let mut applier = if let Some(archived) = &self.base().archive {
-            let (mut chain, mut total) = (archived.restore()?, 0);
-            let mut progress = |bytes| {
+        let wal = self.candidate.wal_in(&self.survey.sources);
+        let log = wal.map(Wal::log).transpose()?;
+        let wal = log.as_ref().map(|log| (log, self.candidate.log_end.1));
+        let (archived, mut total) = (self.base().archive.as_ref(), 0);
+        let mut chain = archived.map(|it| it.chain.borrow_mut());
+        let replayed = replay(
+            fs,
+            &scratch,
+            chain.as_deref_mut(),
+            wal,
+            false,
+            &mut |bytes| {
                 total += bytes;
                 progress(total);
-            };
-            let mut base = chain.fetch_base(fs, &scratch.join(DB), &mut progress)?;
-            let mut applier = open(fs, &scratch, Some(&base), false)?;
-            apply_chain(&mut applier, &mut chain, &mut base, &mut progress)?;
-            applier
-        } else {
-            open(fs, &scratch, None, false)?
-        };
-        if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
-            for entry in wal
-                .log()?
-                .between(applier.applied, self.candidate.log_end.1)
-            {
-                apply_entries(&mut applier, &[entry?])?;
-            }
-        }
-        let mut position = Position::default();
-        (position.index, position.revision) = (applier.applied, applier.parts.store.revision());
-        applier.parts.store.close()?;
-        let v2 = std::mem::take(&mut *applier.parts.v2.write());
-        let members = applier.parts.cluster.read().clone();
-        drop(applier);
-        (fs.rename(&scratch.join(DB), path))
+            },
+        )?;
+        drop(chain);
+        archived.map_or(Ok(()), |it| it.check_members(&replayed, identity))?;
+        (fs.rename(&scratch.join(DB), &staged.db()))
             .and_then(|()| fs.remove_dir_all(&scratch))
             .map_err(unusable(&scratch))?;
         Ok(Filled {
-            position,
+            replayed: Some(replayed.recovered),
             database: None,
-            v2: Some(v2),
-            members: Some(members),
-            warnings: Vec::new(),
+            v2: Some(replayed.v2),
+            members: Some(replayed.cluster),
         })
     }
 
@@ -251,10 +395,24 @@ impl Chosen<'_> {
             .chain([self.base()])
             .find_map(|it| it.archive.as_ref());
         let origin = match archived {
-            Some(archived) => archived.chain.origin(position),
+            Some(archived) => archived.chain.borrow().origin(position),
             None => Origin::outside(&self.base().name, position, nonce),
         };
         // The archive may be unreadable now, and a snapshot does not name its cluster.
         origin.replacing_all(request.archive.is_some())
     }
+}
+
+/// Only a warning, because the etcd release that saved a snapshot can use its restore.
+fn version_warning(snapshot: &dyn Snapshot) -> Result<Option<String>, StartError> {
+    let ([.., newest], version) = (
+        CompatVersion::ALL,
+        snapshot.get(schema::CLUSTER, b"clusterVersion")?,
+    );
+    let check = |it: &[u8]| {
+        check_cluster_version(newest, &String::from_utf8_lossy(it), &Downgrade::default())
+    };
+    Ok(version
+        .and_then(|it| check(&it).err())
+        .map(|error| error.to_string()))
 }

@@ -1,7 +1,7 @@
 //! Combines each base with the WALs that provably continue it, and compares the results.
 //!
 //! Clones and restores share IDs, terms and indexes, so only fingerprints and values prove a common history.
-use varve_archive::Position;
+use varve_archive::{Position, Target};
 
 use super::Request;
 use super::choice::Relation;
@@ -61,17 +61,21 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
     for (at, source) in allowed() {
         let database = source.database.as_ref();
         let archived = source.archive.as_ref().map(|archive| archive.position);
-        let start = database.map(|it| it.position).or(archived);
+        let given = source.snapshot.as_ref().map(|_| Position::default());
+        let start = database.map(|it| it.position).or(archived).or(given);
+        // A rewind replays the WAL of a member like any other.
+        let member = source.member.as_ref().filter(|_| !request.is_rewind());
         let candidate = |method, wal, end| {
             Candidate::new(method, (at, start.unwrap_or_default()), wal, end, source)
         };
         let (before, own_wal) = (found.len(), source.wal.as_ref().map(|wal| (at, wal)));
-        if let Some((_, end)) = source.member {
-            found.push(candidate(Method::Member, own_wal, end));
+        if let Some((_, end)) = member {
+            found.push(candidate(Method::Member, own_wal, *end));
         } else if let Some((_, wal)) = own_wal
             && let Some(is_proven) = wal.rebuilds
+            && let Some(end) = last_entry(request, wal, 0).filter(|_| !request.is_rewind())
         {
-            let mut rebuilt = candidate(Method::Wal, own_wal, (wal.last.term, wal.last.index));
+            let mut rebuilt = candidate(Method::Wal, own_wal, (end.term, end.index));
             rebuilt.doubt = (!is_proven).then(|| UNPROVEN_WAL.to_owned());
             found.push(rebuilt);
         }
@@ -81,7 +85,7 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
         } else {
             Method::Database
         };
-        for (other, wal) in wals().filter(|(other, _)| *other != at || source.member.is_none()) {
+        for (other, wal) in wals().filter(|(other, _)| *other != at || member.is_none()) {
             match continuation(request, start, source, wal) {
                 Ok(Some(end)) => found.push(candidate(method, Some((other, wal)), end)),
                 Ok(None) => {}
@@ -92,6 +96,7 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
             found.push(candidate(method, None, (start.term, start.index)));
         }
     }
+    found.retain_mut(|it| it.method != Method::Database || it.rewind(request.target));
     // A WAL that continues a database needs no second candidate, which would rank and be offered without it.
     let is_sound = |it: &&Candidate| it.doubt.is_none();
     let continued: Vec<_> = found
@@ -122,6 +127,18 @@ pub(super) fn form(request: &Request, sources: &mut [Source]) -> Vec<Candidate> 
     found
 }
 
+/// The last entry of `wal` that a replay from the index `start` applies. A target revision can stop it earlier.
+fn last_entry(request: &Request, wal: &Wal, start: u64) -> Option<Position> {
+    let mut last = wal.outline.reach(start);
+    if let Target::Index(index) = request.target {
+        last = last.min(index);
+    }
+    if request.committed_only {
+        last = last.min(wal.outline.committed());
+    }
+    wal.scan.at(last.max(start))
+}
+
 /// The term and the index up to which `wal` continues the state of `base`, which is at `start`.
 fn continuation(
     request: &Request,
@@ -129,11 +146,7 @@ fn continuation(
     base: &Source,
     wal: &Wal,
 ) -> Result<Option<(u64, u64)>, Error> {
-    let Some(end) = wal
-        .scan
-        .at(wal.outline.reach(start.index))
-        .filter(|_| start.index > 0)
-    else {
+    let Some(end) = last_entry(request, wal, start.index).filter(|_| start.index > 0) else {
         return Ok(None);
     };
     let mut unrevised = start;
@@ -147,7 +160,7 @@ fn continuation(
         (_, None) => false,
         // A snapshot has no fingerprint, so the WAL has to explain its newest values.
         (_, Some(database)) => {
-            let mut log = wal.log().map_err(|error| Error::Input(error.to_string()))?;
+            let mut log = wal.log()?;
             log.confirm(start.index, start.term);
             let inputs = Inputs {
                 log: &log,
@@ -190,6 +203,22 @@ impl Candidate {
                 .revision
                 .saturating_add_unsigned(end.1.saturating_sub(start.index)),
             doubt: source.doubt.clone(),
+        }
+    }
+
+    /// Makes a database and its WAL end at `target`. Returns `false` if they cannot.
+    fn rewind(&mut self, target: Target) -> bool {
+        match target {
+            Target::Index(index) => self.log_end.1 == index,
+            Target::Revision(revision) => {
+                let may_reach = (self.base_revision..=self.highest_revision).contains(&revision);
+                // Only the replay finds the index.
+                (self.log_end, self.committed) = Default::default();
+                (self.base_revision, self.committed.revision) = (revision, revision);
+                self.highest_revision = revision;
+                may_reach
+            }
+            _ => true,
         }
     }
 
@@ -253,7 +282,7 @@ impl Candidate {
         match own.filter(|_| position.has_fingerprint()) {
             Some(own) => Some(own.to_words()[2] == fingerprint),
             // A failed read proves nothing.
-            None => base.archive.as_ref()?.chain.includes(position).ok()?,
+            None => (base.archive.as_ref()?.chain.borrow().includes(position)).ok()?,
         }
     }
 
@@ -298,7 +327,7 @@ impl Candidate {
             _ if self.is_unserved(sources) => format!(
                 "{data} (term {term}, index {index} before its recovery, which has never served)"
             ),
-            0 if self.method == Method::Archive => {
+            0 if matches!(self.method, Method::Archive | Method::Database) => {
                 format!("{data} (revision {})", self.committed.revision)
             }
             _ => format!("{data} (term {term}, index {index})"),

@@ -27,6 +27,9 @@ pub(super) fn sources(request: &Request) -> Vec<Source> {
     for name in moved.own.iter().chain(&moved.copied) {
         add(&mut sources, name);
     }
+    // A snapshot as an argument is the base of a rewind.
+    let has_snapshot = sources.iter().any(|it| it.is_snapshot);
+    let wants_archive = request.wants_archive() || request.is_rewind() && !has_snapshot;
     for (at, source) in sources.iter_mut().enumerate() {
         if source.is_unrecognized && moved.copied.iter().any(|it| is_child(it, &source.name)) {
             *source = Source::empty(source.name.clone());
@@ -39,7 +42,7 @@ pub(super) fn sources(request: &Request) -> Vec<Source> {
                 || at == 0 && is_own_wal(name)
         };
         source.is_allowed = if request.only.is_empty() {
-            !request.wants_archive() || is_url(&source.name)
+            !request.is_rewind() || is_url(&source.name) == wants_archive
         } else {
             request.only.iter().any(is_named)
         };

@@ -69,7 +69,7 @@ impl Chosen<'_> {
             return Ok(base.members().cloned());
         }
         let (mut replay, applied) = if let Some(archived) = &base.archive {
-            let mut chain = archived.restore()?;
+            let mut chain = archived.chain.borrow_mut();
             let Some(replay) = Replay::of_chain(&mut chain)? else {
                 return Ok(None);
             };

@@ -1,4 +1,4 @@
-//! What a recovery was made from.
+//! What a recovery or a restore was made from.
 //!
 //! A recovery resets the cluster ID, the log position and the membership. Until it has served, those say nothing about
 //! what clients have seen, so the record keeps the earlier ones.
@@ -42,10 +42,13 @@ pub(super) struct Recovery {
     /// The last revision that the source or the replaced files have served.
     #[serde(default)]
     pub(super) served_revision: i64,
+    /// Whether the cluster ID is derived, so that other clusters can have it too.
+    #[serde(default)]
+    pub(super) is_restore: bool,
 }
 
 impl Provenance {
-    /// Returns `None` unless `varve recover` created the cluster `cluster_id` in this directory.
+    /// Returns `None` unless a recovery or a restore created the cluster `cluster_id` in this directory.
     pub fn read(fs: &DynFs, dir: &DataDir, cluster_id: u64) -> Option<Self> {
         let found = Recovery::read(fs, dir).found()?.provenance;
         (found.cluster_id == cluster_id).then_some(found)

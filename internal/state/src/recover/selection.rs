@@ -32,11 +32,13 @@ impl Survey<'_> {
     /// Fails if the candidates may not cover all the data that the operator expects to be compared.
     fn check_sources(&self) -> Result<(), String> {
         let (request, sources) = (self.request, &self.sources);
-        let mut allowed = sources.iter().filter(|source| source.is_allowed).peekable();
-        if request.wants_archive()
-            && (allowed.peek().is_none() || allowed.any(|it| !is_url(&it.name)))
+        let allowed = || sources.iter().filter(|source| source.is_allowed);
+        let archives = allowed().filter(|it| is_url(&it.name)).count();
+        let is_mixed = archives > 0 && archives < allowed().count();
+        if request.is_rewind() && (is_mixed || allowed().next().is_none())
+            || request.wants_archive() && archives == 0
         {
-            return Err("--to-time, --to-revision and --timeline need an archive as the only source. To return to a snapshot, pass --use FILE".to_owned());
+            return Err("a rewind needs an archive as the only source. --to-revision and --to-index also take a snapshot with a WAL. To return to a snapshot, pass --use FILE".to_owned());
         }
         let unreadable = sources
             .iter()
@@ -48,7 +50,7 @@ impl Survey<'_> {
                     ". To go without that data, {}",
                     self.advice(self.readable_sources())
                 ),
-                None if request.wants_archive() => String::new(),
+                None if request.is_rewind() => String::new(),
                 None => format!(", or {} --use SOURCE for another source", self.pass()),
             };
             return Err(format!(
@@ -93,6 +95,11 @@ impl Survey<'_> {
         let name = |at: usize| self.candidates[at].describe(&self.sources);
         let advice = |at: usize| self.advice(self.candidates[at].sources());
         match stop {
+            Stop::NoData if self.request.is_rewind() && self.sources.iter().any(|it| it.is_allowed && it.database.is_some()) => {
+                "no source can reach the target. It needs a snapshot from before the target, and a WAL that provably continues \
+                 the snapshot up to it. With --use, name both"
+                    .to_owned()
+            }
             Stop::NoData => format!(
                 "no source has usable data. If a volume is not mounted, mount it. Otherwise, run this command on a member that has data, \
                  or add a snapshot, a copy of a data directory or an archive URL {}. `varveutl salvage` creates a snapshot \

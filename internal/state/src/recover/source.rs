@@ -2,9 +2,11 @@
 //!
 //! Corrupt data is known to be useless. Any other failure leaves the contents unknown, and the source unreadable.
 mod archive;
+mod given;
+mod member;
 
+use std::cell::RefCell;
 use std::error::Error;
-use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,8 +22,13 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
 use varve_wal::outline::FIRST_TERM;
 use varve_wal::outline::{End, Outline};
+use varve_wal::{SegmentName, WalOptions};
 
+pub use self::archive::ArchiveChecks;
 use self::archive::{Archived, Histories};
+use self::given::GivenSnapshot;
+pub(super) use self::given::last_position;
+use self::member::Stopped;
 use super::provenance::Recovery;
 use super::{Request, is_url};
 use crate::database::{Database, EngineOptions};
@@ -31,11 +38,10 @@ use crate::directory::locate::{Kind, Located, locate};
 use crate::directory::packed::unpack;
 use crate::directory::plan::check_pages;
 use crate::evidence::{Depth, Files, LogScan, Objection, Overlap, StoredState};
-use crate::layout::DataDir;
-use crate::promotion::source::Source as Standby;
+use crate::layout::{DataDir, unusable};
 use crate::read_only::ReadOnlyFs;
 use crate::replay::offline::{applier_without_log, open_store, without_commits};
-use crate::replay::{Log, Role, Scratch, Segments, Stored};
+use crate::replay::{self, Log, Role, Scratch, Segments, Stored};
 use crate::side_file::Contents;
 
 type Failure = Box<dyn Error>;
@@ -65,18 +71,23 @@ pub struct Source {
     pub engine: Option<EngineKind>,
     pub cluster_id: Option<u64>,
     /// A member that could start from its files, with the term and the index of its last entry.
-    pub(super) member: Option<(Standby, (u64, u64))>,
-    /// Set if `varve recover` created the database, and no source shows that its cluster has had a leader. Its data is
+    pub(super) member: Option<(Stopped, (u64, u64))>,
+    /// Set if a recovery or a restore created the database, and no source shows that its cluster has had a leader. Its data is
     /// then still its source's.
     pub(super) unserved: Option<Recovery>,
     /// Whether its database is still the one that `varve recover` created, which every log of that cluster continues.
     pub(super) is_initial: bool,
+    /// Whether it is only a database file.
+    pub(super) is_snapshot: bool,
     /// Whether it is only a WAL directory.
     pub(super) is_wal_dir: bool,
     pub(super) database: Option<Intact>,
     pub(super) wal: Option<Wal>,
     pub(super) archive: Option<Archived>,
     pub(super) histories: Option<Histories>,
+    pub(super) snapshot: Option<RefCell<GivenSnapshot>>,
+    /// A revision that it shows to have existed, apart from those in `database` and `wal`.
+    pub(super) known_revision: i64,
     /// Why its database may be wrong although it is intact.
     pub(super) doubt: Option<String>,
     /// Whether it is a data directory with a database, but no WAL.
@@ -112,7 +123,7 @@ pub(super) struct Wal {
 impl Source {
     pub(super) fn of_member(request: &Request) -> Self {
         let mut source = Self::new(absolute(&request.dir.root).display().to_string());
-        let read = source.read_directory(&request.fs, &request.dir, (true, true));
+        let read = source.read_directory(request, &request.fs, &request.dir, (true, true));
         source.finish(read)
     }
 
@@ -176,6 +187,7 @@ impl Source {
         };
         let parts = match found.kind {
             Kind::Database | Kind::Packed(_) => {
+                self.is_snapshot = true;
                 self.doubt = found.objection()?.map(|it| it.to_string());
                 return self.read_snapshot(&fs, &request.scratch, found);
             }
@@ -192,7 +204,7 @@ impl Source {
         let member = found.snap.as_deref().map_or(found.path.clone(), parent_dir);
         let mut dir = DataDir::with_member(&found.path, member, found.wal.as_deref());
         dir.snap = found.snap.clone().unwrap_or(dir.snap);
-        self.read_directory(&fs, &dir, parts)
+        self.read_directory(request, &fs, &dir, parts)
     }
 
     fn read_snapshot(
@@ -256,6 +268,7 @@ impl Source {
 
     fn read_directory(
         &mut self,
+        request: &Request,
         fs: &DynFs,
         dir: &DataDir,
         (has_snap, has_wal): (bool, bool),
@@ -268,7 +281,11 @@ impl Source {
         if has_snap {
             self.doubt = Objection::find(fs, dir)?.map(|it| it.to_string());
             // The files that fail together are examined one by one, which finds the cause again.
-            if !has_wal || self.read_member(fs, dir).is_err() {
+            if !(has_wal
+                && self
+                    .read_member(&files, request.committed_only)
+                    .unwrap_or(false))
+            {
                 fingerprint = self.read_database(&files.database()?)?;
             }
         }
@@ -291,29 +308,33 @@ impl Source {
             let is_own = |it: &Recovery| self.is_of(it.provenance.cluster_id) != Some(false);
             self.unserved = record.found().filter(is_own);
             if let Some(recovery) = &self.unserved {
-                self.is_initial = database.position.term == FIRST_TERM;
+                // Several states can have a restore's cluster ID, because it is not random.
+                self.is_initial = database.position.term == FIRST_TERM && !recovery.is_restore;
                 self.cluster_id = Some(recovery.provenance.cluster_id);
             }
         }
         Ok(())
     }
 
-    fn read_member(&mut self, fs: &DynFs, dir: &DataDir) -> Result<(), StartError> {
-        let member = Standby::open(fs, dir, Duration::ZERO)?;
-        let replayed = member.dry_run(false)?;
+    /// Returns `false` if the files are not one member's.
+    fn read_member(&mut self, files: &Files, committed_only: bool) -> Result<bool, StartError> {
+        let Some(member) = Stopped::open(files, committed_only)? else {
+            return Ok(false);
+        };
+        let replayed = member.dry_run()?;
         self.keep_database(Arc::clone(&member.engine), replayed.cluster)?;
         self.engine = Some(member.database.kind);
-        self.warnings = replayed.recency.warnings;
-        self.member = Some((member, (replayed.recency.term, replayed.recency.index)));
-        Ok(())
+        self.warnings = replayed.warnings;
+        self.member = Some((member, (replayed.position.term, replayed.position.index)));
+        Ok(true)
     }
 
     /// Returns the fingerprint of a corrupt database.
     fn read_database(&mut self, database: &Database) -> Result<Option<Fingerprint>, StartError> {
-        let Some(path) = database.current_path()? else {
-            return Ok(None);
-        };
-        self.engine = Some(database.kind);
+        let path = database.current_path()?;
+        // The journal names the engine of a database that a repair has moved away.
+        self.engine = Some(database.kind).filter(|it| path.is_some() || *it != EngineKind::Btree);
+        let Some(path) = path else { return Ok(None) };
         let mut check = || {
             if database.kind == EngineKind::Btree {
                 check_pages(database, &path)?;
@@ -414,6 +435,8 @@ impl Source {
             corrupt_database.filter(|it| matches!(scan.compare(it.position), Overlap::EqualTo(_)));
         if is_corrupt {
             self.damage = Some("has a corrupt WAL");
+        } else if is_truncated(&files)? {
+            self.damage = Some("has a WAL whose newest segment seems truncated");
         } else if matches!(end, End::Torn(_)) {
             self.damage = Some("has a WAL whose last write is torn");
         } else if covered.is_some() {
@@ -506,19 +529,41 @@ impl Source {
     pub(super) fn highest_revision(&self) -> i64 {
         let base = self.database.as_ref().map_or_default(|it| it.position);
         let last = self.wal.as_ref().map_or(0, |wal| wal.last.index);
-        let archived = self.histories.as_ref().map_or(0, |it| it.revision);
-        archived.max(
+        self.known_revision.max(
             base.revision
                 .saturating_add_unsigned(last.saturating_sub(base.index)),
         )
     }
 }
 
+/// Whether the newest segment has lost records, although it reads like the end of the log. A segment gets its name with its
+/// header, and is preallocated, so it neither begins with zeros nor ends early with data.
+fn is_truncated(Files { fs, dir, .. }: &Files) -> Result<bool, StartError> {
+    let check = || -> std::io::Result<bool> {
+        let names = fs.read_dir(&dir.wal)?.into_iter();
+        let Some(newest) = names.filter(|it| SegmentName::parse(it).is_some()).max() else {
+            return Ok(false);
+        };
+        let file = fs.open(&dir.wal.join(newest), OpenOptions::read_only())?;
+        let (len, mut first, mut last) = (file.len()?, [0; 8], [0; 16]);
+        if let Some(offset) = len.checked_sub(last.len() as u64) {
+            file.read_exact_at(&mut first, 0)?;
+            file.read_exact_at(&mut last, offset)?;
+        }
+        Ok(first == [0; 8] || last != [0; 16] && len < WalOptions::default().segment_size_bytes)
+    };
+    check().map_err(unusable(&dir.wal))
+}
+
 impl Wal {
     /// A reader for the entries.
-    pub(super) fn log(&self) -> Result<Log, varve_wal::Error> {
-        let (fs, dir): (_, &Path) = (&self.files.fs, &self.files.dir.wal);
-        let segments = Segments::Intact(vec![varve_wal::Wal::open_all_read_only(fs, dir)?]);
-        Ok(Log::new(Outline::read(fs, dir)?.0, segments))
+    pub(super) fn log(&self) -> Result<Log, replay::Error> {
+        let Files { fs, dir, .. } = &self.files;
+        let read = || {
+            let segments =
+                Segments::Intact(vec![varve_wal::Wal::open_all_read_only(fs, &dir.wal)?]);
+            Ok(Log::new(Outline::read(fs, &dir.wal)?.0, segments))
+        };
+        read().map_err(|error: varve_wal::Error| replay::Error::Input(error.to_string()))
     }
 }

@@ -22,7 +22,7 @@ use varve_v2store::Action;
 use varve_vfs::RealFs;
 
 use super::error::Error;
-use super::offline::{applier_without_log, apply_entry, open_store};
+use super::offline::{applier_without_log, apply_entry, finish_compaction, open_store};
 use super::outcome::{Change, Outcome, Status};
 use super::request::{At, as_txn, strip_put_options, strip_ranges};
 use super::stored::Stored;
@@ -165,8 +165,7 @@ impl Machine {
             write.compact(write.revision())?;
             write.end();
         }
-        while store.step_compaction()? {}
-        Ok(())
+        Ok(finish_compaction(store)?)
     }
 
     /// Runs `apply`, and returns the response for the client of request `id`.

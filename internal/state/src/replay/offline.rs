@@ -37,6 +37,13 @@ pub(crate) fn apply_entry(applier: &mut Applier, entry: &Entry) -> Result<(), Fa
     applier.apply(std::slice::from_ref(entry), &mut NoRaft)
 }
 
+/// A replay calls this after each entry. It is much faster than the member was, so compactions in the background would fall
+/// behind, and the database would outgrow its source.
+pub(crate) fn finish_compaction(store: &Store) -> varve_mvcc::Result<()> {
+    while store.step_compaction()? {}
+    Ok(())
+}
+
 pub(crate) fn apply_entries(applier: &mut Applier, entries: &[Entry]) -> Result<(), StartError> {
     entries.iter().try_for_each(|entry| {
         apply_entry(applier, entry).map_err(|error| {

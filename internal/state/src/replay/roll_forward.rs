@@ -1,8 +1,7 @@
-//! Creates a new cluster's data directory from a backup and the WAL entries after it.
+//! Applies the WAL entries after a backup to a copy of it.
 use std::path::Path;
 
 use varve_archive::{Position, Target};
-use varve_machine::StartError;
 use varve_vfs::DynFs;
 
 use super::analysis::{Inputs, gap_after};
@@ -13,64 +12,30 @@ use super::machine::Machine;
 use super::outcome::Recorder;
 use super::scratch::{Scratch, open_backend};
 use super::stored::{Role, Stored};
-use crate::new_cluster::{Changes, Identity, InitialState, MemberPlace, create_with};
 
 #[derive(Debug)]
-pub struct RollForward<'a> {
+pub struct RollForward {
     pub log: Log,
     /// The database in the WAL's data directory.
-    pub database: Option<&'a Stored>,
-    pub scratch: &'a Scratch,
+    pub database: Option<Stored>,
+    pub scratch: Scratch,
     /// An index, a revision or the last committed entry.
     pub target: Target,
     /// Accepts a backup that nothing ties to the WAL, and entries that etcd's releases decide differently.
     pub allows_unproven: bool,
     pub includes_uncommitted: bool,
-    pub revision_bump: Option<i64>,
 }
 
 #[derive(Debug, Default)]
-pub struct RolledForward {
-    /// The last entry applied, and the revision before any bump.
-    pub position: Position,
-    pub entries: u64,
-    pub cluster_id: u64,
+pub(crate) struct RolledForward {
+    pub(crate) position: Position,
+    pub(crate) entries: u64,
     /// What was compared.
-    pub evidence: Vec<String>,
-    pub warnings: Vec<String>,
+    pub(crate) evidence: Vec<String>,
+    pub(crate) warnings: Vec<String>,
 }
 
-impl RollForward<'_> {
-    /// `fill` writes the backup to the path that it is given. A failure leaves no member behind.
-    ///
-    /// With several members, the cluster ID depends on the point reached, so only identically restored members can form
-    /// a cluster.
-    pub fn run<E: From<Error> + From<StartError>>(
-        mut self,
-        fs: &DynFs,
-        place: &MemberPlace,
-        identity: &Identity,
-        fill: impl FnOnce(&Path) -> Result<(), E>,
-    ) -> Result<RolledForward, E> {
-        let changes = Changes {
-            revision_bump: self.revision_bump,
-            ..Changes::default()
-        };
-        create_with(fs, place, changes, |_, path| {
-            fill(path)?;
-            let mut rolled = self.apply_to(fs, path)?;
-            rolled.cluster_id = identity.cluster_id_at(rolled.position, self.revision_bump);
-            let initial = InitialState {
-                identity: identity.clone(),
-                database: None,
-                cluster_id: rolled.cluster_id,
-                revision: rolled.position.revision,
-                v2: None,
-            };
-            Ok((initial, rolled))
-        })
-    }
-
+impl RollForward {
     /// Applies the entries to the B+tree file at `path`, which holds the backup.
     pub(crate) fn apply_to(&mut self, fs: &DynFs, path: &Path) -> Result<RolledForward, Error> {
         self.replay(&Stored::new(open_backend(fs, path)?, Role::Backup)?)
@@ -91,14 +56,14 @@ impl RollForward<'_> {
         let inputs = Inputs {
             log,
             backup: Some(backup),
-            database: self.database,
-            scratch: self.scratch,
+            database: self.database.as_ref(),
+            scratch: &self.scratch,
             allows_unproven: self.allows_unproven,
         };
         let findings = inputs.verify()?;
 
         let mut recorder = Recorder::default();
-        let witness = self.database.filter(|it| it.index >= backup.index);
+        let witness = self.database.as_ref().filter(|it| it.index >= backup.index);
         let machine = Machine::open(backup, log.outline.metadata.node_id, findings.rules, true)?;
         let mut replay = Replay::new(machine, backup, witness.as_slice(), &recorder)?;
         let mut rolled = RolledForward {
@@ -147,7 +112,7 @@ impl RollForward<'_> {
                 index, revision, ..
             },
         ) = (&self.log.outline, position);
-        let applied = self.database.map_or(0, |database| database.index);
+        let applied = self.database.as_ref().map_or(0, |database| database.index);
         let committed = outline.state.commit.max(applied);
         let (uncommitted, is_latest) =
             (outline.reach(index) - index, self.target == Target::Latest);

@@ -20,7 +20,6 @@ use varve_wal::{Appender, Wal, WalOptions};
 
 use super::machine::{Machine, Rules};
 use super::*;
-use crate::layout::unusable;
 use crate::{Identity, InitialCluster, MemberPlace};
 
 mod aged;

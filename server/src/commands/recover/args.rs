@@ -18,7 +18,7 @@ use crate::config::{Config, Environment};
 /// compares the member's database, WAL and archive with each SOURCE, asks the other members, and prints a plan. The plan
 /// ends with the command that applies it.
 ///
-/// The new cluster has the configured members, a new cluster ID, and a revision above all earlier ones. The member's old
+/// The new cluster has the voters that the data has, a new cluster ID, and a revision above all earlier ones. The member's old
 /// files move to before-recovery-N in their directories. If it is interrupted, run it again.
 ///
 /// Exits with 1 if a quorum serves, or if it cannot prove which data is the latest.
@@ -40,20 +40,30 @@ pub(in crate::commands) struct Args {
     /// Rewind the archive to this time, such as 2026-12-25T03:00:00Z or -5m
     #[arg(long, value_name = "TIME", value_parser = unix_time_ms, allow_hyphen_values = true)]
     to_time: Option<u64>,
-    /// Rewind the archive to this revision
+    /// Rewind the archive to this revision, or roll a snapshot forward to it with a WAL
     #[arg(long, value_name = "REVISION", conflicts_with = "to_time", value_parser = clap::value_parser!(i64).range(1..))]
     to_revision: Option<i64>,
+    /// The same for a Raft index
+    #[arg(long, value_name = "INDEX", conflicts_with_all = ["to_time", "to_revision"], value_parser = clap::value_parser!(u64).range(1..))]
+    to_index: Option<u64>,
+    /// Leave out the WAL's last entries if they are not known to be committed. This can lose acknowledged writes
+    #[arg(long)]
+    pub(super) committed_only: bool,
     /// Use the archived history that has this timeline
     #[arg(long, value_name = "NAME")]
     pub(super) timeline: Option<String>,
     /// Create a cluster of this member alone. Old members can still serve beside it
     #[arg(long)]
     pub(super) alone: bool,
+    /// Take the voters from --initial-cluster instead of the data, for a recovery on new hosts
+    #[arg(long, conflicts_with = "alone")]
+    pub(super) configured_voters: bool,
     /// Make this member join the recovered one, which must respond at this peer URL or at one in the settings. An empty member needs no apply
     #[arg(long, value_name = "URL", num_args = 0..=1, require_equals = true, default_missing_value = "",
-        conflicts_with_all = ["only", "to_time", "to_revision", "timeline", "alone", "bump_revision", "sources"])]
+        conflicts_with_all = ["only", "to_time", "to_revision", "to_index", "committed_only", "timeline", "alone",
+            "configured_voters", "bump_revision", "sources"])]
     pub(super) follow: Option<String>,
-    /// Continue at the sources' highest revision plus this [default: continue at a revision that the clock gives]
+    /// Continue at the sources' highest revision plus this. 0 keeps the revision and the history [default: continue at a revision that the clock gives]
     #[arg(long, value_name = "COUNT")]
     pub(super) bump_revision: Option<u64>,
     /// A snapshot, a copy of a data directory, a WAL directory or an archive URL to consider too
@@ -119,6 +129,7 @@ impl Args {
     pub(super) fn target(&self) -> Target {
         let revision = self.to_revision.map(Target::Revision);
         revision
+            .or(self.to_index.map(Target::Index))
             .or(self.to_time.map(Target::Time))
             .unwrap_or(Target::Latest)
     }
@@ -142,9 +153,15 @@ impl Args {
         }));
         words.extend(self.start.then(|| "--start".to_owned()));
         words.extend(self.alone.then(|| "--alone".to_owned()));
+        words.extend(
+            self.configured_voters
+                .then(|| "--configured-voters".to_owned()),
+        );
+        words.extend(self.committed_only.then(|| "--committed-only".to_owned()));
         let values = [
             ("--to-time", self.to_time.map(format_time)),
             ("--to-revision", self.to_revision.map(|it| it.to_string())),
+            ("--to-index", self.to_index.map(|it| it.to_string())),
             ("--timeline", self.timeline.clone()),
             (
                 "--bump-revision",

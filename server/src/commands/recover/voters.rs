@@ -37,7 +37,7 @@ impl Voters {
         config: &Config,
         old: Option<&Cluster>,
     ) -> Result<Self, Failure> {
-        let choice = match (args.alone, false) {
+        let choice = match (args.alone, args.configured_voters) {
             (true, _) => Choice::Alone,
             (_, true) => Choice::Settings,
             _ => Choice::Data,

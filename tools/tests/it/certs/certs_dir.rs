@@ -201,7 +201,6 @@ fn a_restore_takes_the_servers_flags_and_the_others_join() {
     for line in [
         "snapshot restore backup.db --config-file etcd.yaml".to_owned(),
         format!("restore --snapshot backup.db --data-dir rolled {own} a.etcd"),
-        format!("promote a.etcd --data-dir promoted {own}"),
         format!("snapshot restore backup.db --data-dir restored --initial-cluster-token new {own}"),
     ] {
         drop(last.take());

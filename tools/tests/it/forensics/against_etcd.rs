@@ -188,6 +188,7 @@ fn check_restore(dir: &Path, to: &str, hash: u32) {
         "restore",
         "--snapshot",
         "backup.db",
+        "--bump-revision=0",
         "--data-dir",
         to,
         "data",

@@ -10,7 +10,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use varve_archive::{Archiver, Clock, Policy, Repository, Target, Task};
-use varve_state::{ReplayError, RestoreOptions};
+use varve_state::ReplayError;
+use varve_state::recover::{ArchiveChecks, Bump};
 use varve_vfs::{CrashRule, Fs as _, SimFs};
 
 use self::bucket::Bucket;
@@ -53,7 +54,8 @@ type Site = (usize, Vec<Option<SimFs>>);
 pub(super) struct Archiving {
     bucket: Arc<Bucket>,
     rng: Rng,
-    options: RestoreOptions,
+    bump: Bump,
+    checks: ArchiveChecks,
     has_short_retention: bool,
     /// The history of each timeline's cluster.
     timelines: BTreeMap<String, usize>,
@@ -69,14 +71,18 @@ pub(super) struct Archiving {
 
 impl Archiving {
     pub(super) fn new(seed: u64) -> Self {
-        let (mut rng, mut options) = (Rng::new(!seed << 6), RestoreOptions::default());
-        (options.revision_bump, options.reject_unfinished_restore) =
-            (rng.pick(&[None, Some(1000)]), rng.chance(500));
+        let mut rng = Rng::new(!seed << 6);
+        let bump = Bump::from(Some(rng.pick(&[0, 1000])));
+        let checks = ArchiveChecks {
+            reject_unfinished_restore: rng.chance(500),
+            ..ArchiveChecks::default()
+        };
         Self {
             bucket: Arc::new(Bucket::new(rng.draw())),
             has_short_retention: rng.chance(333),
             rng,
-            options,
+            bump,
+            checks,
             timelines: BTreeMap::new(),
             backup: None,
             promised: None,
@@ -487,6 +493,7 @@ impl World<'_> {
         if !has(ArchiveEvent::ClockStep) {
             self.must_restore(Target::Time(EPOCH_MS + self.now() - 16 * TICK), choice)?;
         }
+        self.recover_archive(choice, &restored)?;
         self.verify_archive(&timeline)
     }
 }

@@ -1,9 +1,12 @@
 //! Keeps a ledger and the clients' operations for each history, and checks them in the end.
 use std::sync::Arc;
+use std::time::{Duration, SystemTime};
 
 use parking_lot::{Mutex, MutexGuard};
+use varve_state::recover::{ClusterId, NewCluster};
+use varve_state::{Identity, InitialCluster};
 
-use super::World;
+use super::{World, failure};
 use crate::check::{Checked, Property, Violation};
 use crate::cluster::clients::Asked;
 use crate::cluster::ledger::{Ledger, SharedLedger};
@@ -12,6 +15,9 @@ use crate::history::{self, Operation, Outcome};
 
 /// While faults go on, no member may be there to revoke a lease. After them, leases have to end; see `heal`.
 const NO_BOUND: u64 = u64::MAX / 4;
+
+/// The operator's clock at the start, 2027-01-01. A recovery needs one after 2026.
+const OPERATOR_EPOCH: Duration = Duration::from_hours(499_656);
 
 /// It begins with a new cluster, a restore, a promotion or a forced start.
 pub(super) struct History {
@@ -50,6 +56,20 @@ impl World<'_> {
     /// The ledger of a slot's history.
     pub(super) fn ledger(&self, id: u64) -> MutexGuard<'_, Ledger> {
         self.histories[self.slot(id).history].ledger.lock()
+    }
+
+    /// The defaults of a recovery or a restore of member `id`, with these members and this token.
+    pub(super) fn new_cluster(
+        &self,
+        id: u64,
+        (members, token): (&str, &str),
+        cluster_id: ClusterId,
+    ) -> Result<NewCluster, Violation> {
+        let identity = InitialCluster::parse(members)
+            .and_then(|cluster| Identity::new(&format!("m{id}"), &cluster, token))
+            .map_err(|error| failure(id, error))?;
+        let now = SystemTime::UNIX_EPOCH + OPERATOR_EPOCH + Duration::from_millis(self.now());
+        Ok(NewCluster::new(identity, cluster_id, now))
     }
 
     pub(super) fn new_history(&mut self) -> usize {

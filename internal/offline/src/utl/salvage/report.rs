@@ -58,8 +58,7 @@ pub(super) fn text(assessment: &Assessment<'_>, console: &mut Console<'_>) -> Re
         Verdict::Complete => "COMPLETE: checksums confirm that the snapshot has all data.",
         Verdict::Unverified => "UNVERIFIED: no loss was found, but a loss cannot be ruled out.",
         Verdict::Incomplete => {
-            "INCOMPLETE: data is or may be lost. Keys that exist only in the lost data cannot be listed.\n\
-             Restore with --bump-revision 1000000000 --mark-compacted, so that clients discard their caches."
+            "INCOMPLETE: data is or may be lost. Keys that exist only in the lost data cannot be listed."
         }
     };
     writeln!(console.out, "\n{result}")?;

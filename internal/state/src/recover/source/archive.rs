@@ -1,49 +1,87 @@
 //! Reads a source that is an archive.
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+
 use varve_archive::{Archive, Chain, Position, Repository, Target};
 
 use super::{Failure, Request, Source};
+use crate::archive_replay::outcome::ReplayError;
+use crate::archive_replay::replay::Replayed;
+use crate::new_cluster::Identity;
 
 /// The history that an archive would restore.
 #[derive(Debug)]
 pub(in crate::recover) struct Archived {
-    archive: Archive,
-    pub(in crate::recover) chain: Chain,
-    /// The last entry that can be reached. It is unknown for a rewind to a revision.
+    /// Fetching its base rewinds it.
+    pub(in crate::recover) chain: RefCell<Chain>,
+    /// The last entry that can be reached. It is unknown for a restore, and for a rewind to a revision.
     pub(in crate::recover) position: Position,
+    pub(in crate::recover) checks: ArchiveChecks,
 }
 
-/// The cluster IDs and the highest revision in an archive.
+/// The results that a restore rejects. A recovery asks the other members instead.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct ArchiveChecks {
+    /// Fails if the archived cluster had other members, which may still be running.
+    pub only_if_alone: bool,
+    /// Fails with [`ReplayError::AlreadyRestored`] if the history belongs to a restore that still awaits this member.
+    pub reject_unfinished_restore: bool,
+    /// Fails if this member of a multi-member cluster was already restored with the same IDs, and has archived since.
+    pub reject_repeated_restore: bool,
+}
+
+/// The cluster IDs in an archive.
 #[derive(Debug, Default)]
 pub(in crate::recover) struct Histories {
     pub(in crate::recover) current: Vec<u64>,
     pub(in crate::recover) superseded: Vec<u64>,
-    pub(in crate::recover) revision: i64,
+}
+
+fn parse_id(id: Option<&str>) -> Option<u64> {
+    u64::from_str_radix(id?, 16).ok()
 }
 
 impl Source {
-    pub(super) fn read_archive(&mut self, request: &Request, url: &str) -> Result<(), Failure> {
-        let archive = Archive::read(Repository::for_reading(url)?.with_keys(request.keys.clone()))?;
+    /// The source of a restore to the target of `chain`, which `archive` has planned.
+    pub fn archive(archive: &Archive, chain: Chain, checks: ArchiveChecks) -> Self {
+        let mut source = Self::new(chain.timeline().display().to_string());
+        source.list_histories(archive);
+        source.cluster_id = parse_id(chain.history().cluster_id.as_deref());
+        source.archive = Some(Archived {
+            chain: RefCell::new(chain),
+            position: Position::default(),
+            checks,
+        });
+        source
+    }
+
+    /// Returns `false` if there are none.
+    fn list_histories(&mut self, archive: &Archive) -> bool {
         let (all, histories) = (
             archive.histories(),
             self.histories.insert(Histories::default()),
         );
-        let parse = |id: &Option<String>| u64::from_str_radix(id.as_deref()?, 16).ok();
         for history in &all {
             let ids = match history.superseded_by {
                 Some(_) => &mut histories.superseded,
                 None => &mut histories.current,
             };
-            ids.extend(parse(&history.cluster_id));
-            histories.revision = histories.revision.max(history.latest.revision);
+            ids.extend(parse_id(history.cluster_id.as_deref()));
+            self.known_revision = self.known_revision.max(history.latest.revision);
         }
-        if all.is_empty() {
+        !all.is_empty()
+    }
+
+    pub(super) fn read_archive(&mut self, request: &Request, url: &str) -> Result<(), Failure> {
+        let repository =
+            (request.store.clone()).map_or_else(|| Repository::for_reading(url), Ok)?;
+        let archive = Archive::read(repository.with_keys(request.keys.clone()))?;
+        if !self.list_histories(&archive) {
             return Ok(());
         }
         archive.check_keys()?;
         let mut chain = match archive.plan(request.target, request.timeline.as_deref()) {
-            Err(error @ varve_archive::ArchiveError::TooEarly { .. })
-                if !request.wants_archive() =>
-            {
+            Err(error @ varve_archive::ArchiveError::TooEarly { .. }) if !request.is_rewind() => {
                 self.findings.push(error.to_string());
                 self.damage = Some("has no base to restore");
                 return Ok(());
@@ -51,7 +89,7 @@ impl Source {
             planned => planned?,
         };
         let history = chain.history();
-        self.cluster_id = parse(&history.cluster_id);
+        self.cluster_id = parse_id(history.cluster_id.as_deref());
         self.loses_v2_keys = history.timelines.iter().any(|it| it.version == 1);
         (self.bytes, self.doubt) = (chain.base_bytes(), chain.doubt());
         let name = format!(
@@ -107,23 +145,50 @@ impl Source {
                     history.latest.index
                 )
             }));
+            chain = archive.plan(Target::Index(position.index), Some(&history.name))?;
         }
         self.archive = Some(Archived {
-            archive,
-            chain,
+            chain: RefCell::new(chain),
             position,
+            checks: ArchiveChecks::default(),
         });
         Ok(())
     }
 }
 
 impl Archived {
-    /// A new chain that ends at `position`.
-    pub(in crate::recover) fn restore(&self) -> Result<Chain, varve_archive::ArchiveError> {
-        let target = match self.chain.target() {
-            revision @ Target::Revision(_) => revision,
-            _ => Target::Index(self.position.index),
-        };
-        self.archive.plan(target, Some(&self.chain.history().name))
+    /// Applies the checks that depend on the archived members.
+    pub(in crate::recover) fn check_members(
+        &self,
+        replayed: &Replayed,
+        identity: &Identity,
+    ) -> Result<(), ReplayError> {
+        let archived: BTreeSet<u64> = replayed.cluster.members().map(|it| it.id).collect();
+        let others = archived.iter().filter(|id| **id != identity.member_id());
+        let others: Vec<_> = others.map(|id| format!("{id:x}")).collect();
+        if others.is_empty() {
+            return Ok(());
+        }
+        if self.checks.only_if_alone {
+            return Err(ReplayError::NotAlone {
+                others: others.join(", "),
+                reached: replayed.recovered.reached(),
+            });
+        }
+        // A member publishes its client URLs when it first joins.
+        let own = replayed.cluster.member(identity.member_id());
+        let is_awaited =
+            own.is_some_and(|own| own.client_urls.is_empty()) && archived == identity.member_ids();
+        let history = self.chain.borrow().history();
+        match history.restored_from {
+            Some(parent) if self.checks.reject_unfinished_restore && is_awaited => {
+                Err(ReplayError::AlreadyRestored {
+                    history: history.name,
+                    parent: parent.timeline,
+                    index: parent.index,
+                })
+            }
+            _ => Ok(()),
+        }
     }
 }

@@ -1,5 +1,8 @@
 //! Rolling a snapshot forward.
+use std::time::SystemTime;
+
 use super::*;
+use crate::recover::{self, BuildError, Built, Bump, ClusterId, NewCluster, Source};
 
 /// A disk with the WAL `logged`, and `/backup` of a member that has applied `applied`.
 fn disk(applied: &[Entry], logged: &[Entry]) -> Disk {
@@ -10,21 +13,16 @@ fn disk(applied: &[Entry], logged: &[Entry]) -> Disk {
     disk
 }
 
-fn roll(
-    fs: &SimFs,
-    log: Log,
-    target: Target,
-    allows_unproven: bool,
-) -> Result<RolledForward, Error> {
+fn roll(fs: &SimFs, log: Log, target: Target, allows_unproven: bool) -> Result<Built, Error> {
     roll_with(fs, (log, None), target, allows_unproven)
 }
 
 fn roll_with(
     fs: &SimFs,
-    (log, database): (Log, Option<&Stored>),
+    (log, database): (Log, Option<Stored>),
     target: Target,
     allows_unproven: bool,
-) -> Result<RolledForward, Error> {
+) -> Result<Built, Error> {
     let fs = fs.shared();
     let cluster = InitialCluster::parse("a=http://10.0.0.1:2380,b=http://10.0.0.2:2380");
     let identity = Identity::new("a", &cluster.unwrap(), "token").unwrap();
@@ -33,23 +31,29 @@ fn roll_with(
     let roll = RollForward {
         log,
         database,
-        scratch: &Scratch::new(fs.clone(), "/tmp".as_ref()),
+        scratch: Scratch::new(fs.clone(), "/tmp".as_ref()),
         target,
         allows_unproven,
         includes_uncommitted: false,
-        revision_bump: None,
     };
-    roll.run(&fs, &place, &identity, |to| {
-        let copy = || {
-            let file = fs.open(to, OpenOptions::create_new())?;
-            file.write_all_at(&fs.read("/backup".as_ref())?, 0)?;
-            file.sync_data()
-        };
-        Ok(copy().map_err(unusable(to))?)
+    let disk = fs.clone();
+    let copy = move |to: &std::path::Path| {
+        let file = disk.open(to, OpenOptions::create_new())?;
+        file.write_all_at(&disk.read("/backup".as_ref())?, 0)?;
+        Ok(file.sync_data()?)
+    };
+    let new = NewCluster {
+        bump: Bump::Off,
+        ..NewCluster::new(identity, ClusterId::Derived, SystemTime::UNIX_EPOCH)
+    };
+    let source = Source::snapshot("backup".to_owned(), copy, Some(roll));
+    recover::restore(&fs, source, &place, &new, &mut |_| ()).map_err(|error| match error {
+        BuildError::Wal(error) => error,
+        error => Error::Input(error.to_string()),
     })
 }
 
-fn restore(fs: &SimFs, target: Target) -> Result<RolledForward, Error> {
+fn restore(fs: &SimFs, target: Target) -> Result<Built, Error> {
     roll(fs, read_log(fs), target, false)
 }
 
@@ -115,7 +119,7 @@ fn a_target_is_reached_exactly_or_not_at_all() {
         match (restore(&disk.fs, target), expected) {
             (Ok(rolled), Ok(count)) => {
                 assert_eq!(restored_hash(&disk.fs), hash_after(&all[..count]));
-                assert_eq!(rolled.warnings.is_empty(), target != Target::Latest);
+                assert_eq!(rolled.data.warnings.is_empty(), target != Target::Latest);
                 assert!(cluster_ids.insert(rolled.cluster_id));
             }
             (Err(error), Err(text)) => {
@@ -162,8 +166,7 @@ fn a_wal_that_ends_before_the_members_database_is_incomplete() {
     for commit in [14, 15] {
         let mut disk = disk(&all[..10], &all[5..14]);
         disk.save(&all[14..15], commit);
-        let database = disk.database(Role::Member, &all);
-        let inputs = || (read_log(&disk.fs), Some(&database));
+        let inputs = || (read_log(&disk.fs), Some(disk.database(Role::Member, &all)));
         let error = roll_with(&disk.fs, inputs(), Target::Latest, false).unwrap_err();
         let error = error.to_string();
         assert!(error.contains("lacks the entries from 16"), "{error}");

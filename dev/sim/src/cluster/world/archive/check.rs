@@ -3,9 +3,9 @@ use std::sync::Arc;
 
 use varve_archive::{Archive, ArchiveError, Repository, TIME_RESOLUTION_MS, Target};
 use varve_server::stepped::{Member, Numbers, Seeded, Settings};
-use varve_state::{
-    Identity, InitialCluster, MemberPlace, ReplayError, restore_archive, trial_restore,
-};
+use varve_state::layout::DataDir;
+use varve_state::recover::{self, BuildError, Built, ClusterId, Request, Source};
+use varve_state::{MemberPlace, ReplayError, trial_restore};
 use varve_vfs::{CrashRule, SimFs};
 
 use crate::check::{Checked, Property, Violation};
@@ -41,35 +41,70 @@ impl World<'_> {
         timeline: Option<&str>,
         (size, id): (u64, u64),
     ) -> Result<Result<Restored, ReplayError>, Violation> {
-        let (disk, settings, options) = (SimFs::new(), &self.plan.settings, self.archive.options);
-        let identity = InitialCluster::parse(&initial_cluster(1..=size))
-            .and_then(|cluster| Identity::new(&format!("m{id}"), &cluster, settings.token));
-        let (identity, place) = (
-            identity.map_err(|error| failure(id, error))?,
-            MemberPlace::new("/data".into(), None),
-        );
-        let chain = self
-            .read_archive()
-            .and_then(|archive| archive.plan(target, timeline));
-        let result = chain.map_err(ReplayError::from).and_then(|mut chain| {
-            let recovered = restore_archive(
-                &disk.shared(),
-                &mut chain,
-                &place,
-                &identity,
-                options,
-                &mut |_| (),
-            )?;
-            Ok((chain.history().name, recovered.position))
-        });
-        self.log(format_args!(
-            "restore {target:?} from {timeline:?}: {result:?}"
-        ));
-        let (timeline, position) = match result {
-            Ok(restored) => restored,
-            Err(error) => return self.count_refusal(&error).map(|()| Err(error)),
+        let (disk, members) = (SimFs::new(), initial_cluster(1..=size));
+        let mut new =
+            self.new_cluster(id, (&members, self.plan.settings.token), ClusterId::Derived)?;
+        new.bump = self.archive.bump;
+        let restore = || -> Result<_, BuildError> {
+            let archive = self.read_archive().map_err(ReplayError::from)?;
+            let chain = archive.plan(target, timeline).map_err(ReplayError::from)?;
+            let (name, place) = (chain.history().name, MemberPlace::new("/data".into(), None));
+            let source = Source::archive(&archive, chain, self.archive.checks);
+            Ok((
+                name,
+                recover::restore(&disk.shared(), source, &place, &new, &mut |_| ())?,
+            ))
         };
+        let result = restore();
+        let reached = result
+            .as_ref()
+            .map(|(name, built)| (name, built.data.position));
+        self.log(format_args!(
+            "restore {target:?} from {timeline:?}: {reached:?}"
+        ));
+        match result {
+            Ok((timeline, built)) => self
+                .check_restore((id, disk), (timeline, target), &built)
+                .map(Ok),
+            Err(BuildError::Archive(error)) => self.count_refusal(&error).map(|()| Err(error)),
+            Err(error) => Err(inexact(error.to_string())),
+        }
+    }
 
+    /// Runs `varve recover` on an empty member. It must choose what a restore has, and continue above every archived history.
+    pub(super) fn recover_archive(
+        &mut self,
+        timeline: Option<&str>,
+        restored: &Restored,
+    ) -> Checked {
+        let disk = SimFs::new();
+        let request = Request {
+            archive: Some("sim://archive".to_owned()),
+            store: Some(Repository::new(self.archive.bucket.clone())),
+            timeline: timeline.map(str::to_owned),
+            ..Request::new(disk.shared(), DataDir::new("/data".as_ref(), None))
+        };
+        let (members, cluster_id) = (initial_cluster(1..=1), ClusterId::Random(self.rng.draw()));
+        let new = self.new_cluster(1, (&members, self.plan.settings.token), cluster_id)?;
+        let place = MemberPlace::new("/data".into(), None);
+        let (built, _) = Member::recover_cluster(request, &place, new).map_err(inexact)?;
+        let reached = self.histories.iter().map(|it| it.ledger.lock().reached);
+        if Some(built.revision) <= reached.max() {
+            let what = format!("the new cluster repeats revisions from {}", built.revision);
+            return Err(Violation::new(Property::Revisions, what));
+        }
+        let point = (restored.timeline.clone(), Target::Index(restored.index));
+        self.check_restore((1, disk), point, &built).map(drop)
+    }
+
+    /// Opens the member that was built on `disk`, and compares it with the ledger of `timeline`.
+    fn check_restore(
+        &mut self,
+        (id, disk): (u64, SimFs),
+        (timeline, target): (String, Target),
+        built: &Built,
+    ) -> Result<Restored, Violation> {
+        let (settings, position) = (&self.plan.settings, built.data.position);
         // Its identity comes from its WAL.
         let numbers = Numbers {
             compat: settings.release_of(1),
@@ -92,7 +127,7 @@ impl World<'_> {
         )
         .map_err(|error| failure(id, error))?;
         let found = (
-            member.store().revision() - options.revision_bump.unwrap_or(0),
+            member.store().revision() - built.bump(),
             Some(digest(member.store(), member.v2())?),
         );
         let ledger = self.histories[self.archive.timelines[&timeline]]
@@ -117,13 +152,13 @@ impl World<'_> {
         }
         self.stats.exact += 1;
         self.stats.by_time += u64::from(matches!(target, Target::Time(_)));
-        Ok(Ok(Restored {
+        Ok(Restored {
             disk,
             timeline,
             index: position.index,
             revision: position.revision,
             cluster: member.ids().0,
-        }))
+        })
     }
 
     fn count_refusal(&mut self, error: &ReplayError) -> Checked {

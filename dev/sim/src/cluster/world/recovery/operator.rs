@@ -2,9 +2,10 @@
 use std::io::Read as _;
 
 use varve_proto::rpc::RpcError;
+use varve_server::EngineKind;
 use varve_server::stepped::{Member, Request};
-use varve_server::{EngineKind, StartError};
-use varve_state::{Changes, Identity, InitialCluster, MemberPlace, create};
+use varve_state::MemberPlace;
+use varve_state::recover::{self, Bump, ClusterId, Source};
 use varve_vfs::durable;
 
 use super::damage;
@@ -307,7 +308,7 @@ impl World<'_> {
         ) = (members, true);
     }
 
-    /// As `varveutl snapshot restore`, with or without the server's `--wal-dir`.
+    /// As `varveutl snapshot restore --bump-revision=0`, which keeps the IDs, with or without the server's `--wal-dir`.
     pub(super) fn restore(&mut self, id: u64, restore: &Restore, passes_wal_dir: bool) -> Checked {
         self.prepare_for_restore(id, restore);
         self.write_backup(id, restore, passes_wal_dir)
@@ -331,18 +332,18 @@ impl World<'_> {
             .as_ref()
             .ok_or_else(|| failure(id, "no backup"))?;
         let (flags, fs) = (&self.slot(id).flags, self.slot(id).fs.shared());
-        let identity = InitialCluster::parse(&flags.initial_cluster)
-            .and_then(|cluster| Identity::new(&flags.name, &cluster, &restore.1))
-            .map_err(|error| failure(id, error))?;
+        let mut new =
+            self.new_cluster(id, (&flags.initial_cluster, &restore.1), ClusterId::Derived)?;
+        new.bump = Bump::Off;
         let place = MemberPlace::new(
             "/data".into(),
             flags.wal_dir.as_deref().filter(|_| passes_wal_dir),
         );
-        let fill = |path: &std::path::Path| {
-            let written = durable::write_file(&*fs, path, backup, 0o600);
-            written.map_err(|error| StartError::Other(error.to_string()))
-        };
-        create(&fs, &place, &identity, Changes::default(), fill).map_err(|error| failure(id, error))
+        let (disk, backup) = (fs.clone(), backup.clone());
+        let copy = move |to: &std::path::Path| Ok(durable::write_file(&*disk, to, &backup, 0o600)?);
+        let source = Source::snapshot("backup".to_owned(), copy, None);
+        let built = recover::restore(&fs, source, &place, &new, &mut |_| ());
+        built.map(drop).map_err(|error| failure(id, error))
     }
 
     /// Stops all members, and then restores each. The operator may forget the old WAL, and then follows the advice.

@@ -1,7 +1,8 @@
 //! A learner becomes a second cluster at its own address, while the primary keeps running and repairing itself.
-use std::path::Path;
-
 use varve_server::stepped::{Member, Request};
+use varve_state::MemberPlace;
+use varve_state::layout::DataDir;
+use varve_state::recover::{self, Built, ClusterId};
 use varve_vfs::{CrashRule, Fault, Fs as _};
 
 use super::damage;
@@ -36,11 +37,12 @@ impl World<'_> {
             (_, rule) => self.lose_power(standby, rule),
         }
 
-        let committed = self.run_promote()?;
-        if committed > self.ledger(1).history.last() {
-            let what = format!("the promotion reports revision {committed} as committed");
-            return Err(Violation::new(Property::StateMachineSafety, what));
-        }
+        let (built, index) = self.run_recover()?;
+        let record = self.ledger(1).records.get(&index).copied();
+        let committed = record.map(|record| record.revision).ok_or_else(|| {
+            let what = format!("the recovery takes index {index} for committed");
+            Violation::new(Property::StateMachineSafety, what)
+        })?;
         self.slot_mut(standby).history = self.fork(
             self.slot(1).history,
             Heritage::AtLeast(served.max(committed)),
@@ -56,6 +58,11 @@ impl World<'_> {
         self.administer(&Request::Remove(id))?;
         self.restore_health(false)?;
         self.stats.promotions += 1;
+        let (first, reached) = (built.revision, self.ledger(1).reached);
+        if first <= reached {
+            let what = format!("the new cluster repeats revisions {first} to {reached}");
+            return Err(Violation::new(Property::Revisions, what));
+        }
         self.require_health(&[standby])
     }
 
@@ -78,8 +85,8 @@ impl World<'_> {
         joined.ok_or_else(|| failure(standby, "the standby does not catch up"))
     }
 
-    /// Repeats the promotion after each power failure. Returns the revision that it reports as committed.
-    fn run_promote(&mut self) -> Result<i64, Violation> {
+    /// Runs `varve recover --alone`, and repeats it after each power failure.
+    fn run_recover(&mut self) -> Result<(Built, u64), Violation> {
         let standby = self.spare();
         let (disk, wal) = (self.slot(standby).fs.clone(), self.slot(standby).wal_dir());
         disk.rename(&wal, SOURCE_WAL.as_ref())
@@ -91,13 +98,22 @@ impl World<'_> {
                 self.slot(standby).fs.clone(),
                 self.rng.pick(&CrashRule::ALL),
             );
+            damage::remove(&disk, "/data/member".as_ref());
             if self.rng.chance(500) {
                 disk.fail_at(disk.op_count() + self.rng.below(120), Fault::Crash);
             }
             self.log(format_args!("the operator promotes {standby}"));
-            let source = (Path::new(SOURCE), Path::new(SOURCE_WAL));
-            let result =
-                Member::promote_standby(&disk.shared(), source, "/data".as_ref(), self.rng.draw());
+            let source = DataDir::new(SOURCE.as_ref(), Some(SOURCE_WAL.as_ref()));
+            let cluster_id = ClusterId::Random(self.rng.draw());
+            let (members, token) = (
+                initial_cluster(standby..=standby),
+                &self.slot(standby).flags.initial_cluster_token,
+            );
+            let result = Member::recover_cluster(
+                recover::Request::new(disk.shared(), source),
+                &MemberPlace::new("/data".into(), None),
+                self.new_cluster(standby, (&members, token), cluster_id)?,
+            );
             let was_interrupted = disk.is_crashed();
             self.lose_power(standby, rule);
             if !was_interrupted {

@@ -30,16 +30,16 @@ pub(crate) struct FromWal {
     /// A snapshot file to restore, as `snapshot restore` does. With --snapshot: a member's data directory, its WAL
     /// directory, or WAL segments. They are only read
     #[arg(value_name = "SOURCE", requires = "replay")]
-    pub(super) sources: Vec<PathBuf>,
+    pub(crate) sources: Vec<PathBuf>,
     /// WAL directory of the SOURCE data directory [default: member/wal in it]
     #[arg(long, value_name = "DIR", requires = "replay")]
-    pub(super) source_wal_dir: Option<PathBuf>,
+    pub(crate) source_wal_dir: Option<PathBuf>,
     /// Also apply the WAL's last entries that are not known to be committed
     #[arg(long, requires = "replay")]
-    pub(super) include_uncommitted: bool,
+    pub(crate) include_uncommitted: bool,
     /// Skip the snapshot's checksum (required for a database copied from a data directory)
     #[arg(long, requires = "replay")]
-    pub(super) skip_hash_check: bool,
+    pub(crate) skip_hash_check: bool,
     #[command(flatten)]
-    pub(super) flags: ReplayFlags,
+    pub(crate) flags: ReplayFlags,
 }

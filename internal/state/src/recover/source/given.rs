@@ -1,0 +1,93 @@
+//! The sources of a restore. The operator has chosen the data, so only the build reads it, and checks it on the way.
+use std::cell::RefCell;
+use std::fmt;
+use std::path::Path;
+
+use sha2::{Digest as _, Sha256};
+use varve_archive::Position;
+use varve_backend::{Direction, KeyRange, Snapshot};
+use varve_machine::StartError;
+use varve_mvcc::schema;
+use varve_mvcc::store::RowKey;
+use varve_raftnode::Fatal;
+use varve_vfs::DynFs;
+
+use super::Source;
+use crate::evidence::Files;
+use crate::layout::DataDir;
+use crate::new_cluster::MemberPlace;
+use crate::read_only::ReadOnlyFs;
+use crate::recover::provenance::Recovery;
+use crate::replay::RollForward;
+
+type CopyTo = dyn FnMut(&Path) -> Result<(), Fatal>;
+
+pub(in crate::recover) struct GivenSnapshot {
+    pub(in crate::recover) copy: Box<CopyTo>,
+    pub(in crate::recover) wal: Option<RollForward>,
+}
+
+impl fmt::Debug for GivenSnapshot {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("GivenSnapshot").finish_non_exhaustive()
+    }
+}
+
+/// The last entry and the revision of a database, which need not be intact. Clones share both, so the fingerprint is a
+/// hash of the newest row.
+pub(in crate::recover) fn last_position(snapshot: &dyn Snapshot) -> Result<Position, StartError> {
+    let mut rows = snapshot.scan(schema::KEY, &KeyRange::all(), Direction::Backward)?;
+    let (key, value) = rows.next()?.unwrap_or_default();
+    let meta = |name: &str| {
+        let value = snapshot.get(schema::META, name.as_bytes());
+        value.map(Option::unwrap_or_default)
+    };
+    let number = |bytes: &[u8]| bytes.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
+    let mut position = Position::from_words([
+        number(&meta(schema::META_CONSISTENT_INDEX)?),
+        number(&meta(schema::META_TERM)?),
+        number(&Sha256::digest(&value)),
+    ]);
+    // A compaction can remove the newest row.
+    let revisions = [key, meta(schema::META_SCHEDULED_COMPACT)?];
+    let revisions = revisions.iter().flat_map(|it| RowKey::decode(it));
+    position.revision = revisions.map(|it| it.revision.main).fold(1, i64::max);
+    Ok(position)
+}
+
+impl Source {
+    /// A snapshot, which `copy` checks and writes to the given path as a B+tree file, and the WAL that continues it.
+    pub fn snapshot(
+        name: String,
+        copy: impl FnMut(&Path) -> Result<(), Fatal> + 'static,
+        wal: Option<RollForward>,
+    ) -> Self {
+        let mut source = Self::new(name);
+        if let Some(RollForward { log, database, .. }) = &wal {
+            let outline = &log.outline;
+            source.cluster_id = outline.has_metadata.then_some(outline.metadata.cluster_id);
+            source.known_revision = database.as_ref().map_or(0, |it| it.revision);
+        }
+        let copy = Box::new(copy);
+        source.snapshot = Some(RefCell::new(GivenSnapshot { copy, wal }));
+        source
+    }
+
+    /// The member that a restore into `place` replaces. It may be running or corrupt, and only supplies a revision.
+    pub(in crate::recover) fn replaced_by(fs: &DynFs, place: &MemberPlace) -> Self {
+        let mut source = Self::default();
+        if let Some(root) = place.predecessor(fs) {
+            let fs = ReadOnlyFs::new(fs.clone()).shared();
+            let mut files = Files::new(fs, DataDir::new(&root, None));
+            (files.options.btree.mmap, files.options.lsm.mmap) = (false, false);
+            let stored = || -> Option<Position> {
+                let engine = files.database().ok()?.inspect().ok()??;
+                last_position(&*engine.snapshot().ok()?).ok()
+            };
+            let recovery = Recovery::read(&files.fs, &files.dir).found();
+            let first = recovery.map_or(0, |it| it.provenance.revision);
+            source.known_revision = stored().map_or(first, |it| it.revision);
+        }
+        source
+    }
+}
