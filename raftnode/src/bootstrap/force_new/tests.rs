@@ -91,7 +91,7 @@ fn both_forms_of_conf_changes_are_followed() {
     follow(&mut members, &entry).unwrap();
     assert_eq!(members, Members::from([(1, false), (4, false)]));
     let broken = Entry {
-        data: Some(bytes::Bytes::from_static(b"\xff")),
+        data: Some(Bytes::from_static(b"\xff")),
         ..entry
     };
     follow(&mut members, &broken).unwrap_err();
