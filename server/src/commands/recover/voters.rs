@@ -200,7 +200,7 @@ fn stored(config: &Config, old: &[Member], own: Option<&Member>) -> InitialClust
         .filter(|it| own.is_none_or(|own| own.id != it.id));
     let mut voters: Vec<(String, Vec<String>)> = Vec::new();
     for member in own.into_iter().chain(others).filter(|it| !it.is_learner) {
-        let name = Some(&member.name).filter(|_| member.is_started());
+        let name = member.is_started().then_some(&member.name);
         let Some(name) = name.or_else(|| name_at(&config.initial_cluster, &member.peer_urls))
         else {
             continue;
