@@ -137,5 +137,5 @@ pub(crate) async fn watch(core: &Core) {
             }
         }
     }
-    std::future::pending().await
+    std::future::pending::<()>().await;
 }
