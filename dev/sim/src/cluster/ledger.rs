@@ -54,6 +54,8 @@ pub(super) struct Ledger {
     pub(super) history: history::Ledger,
     /// Whether the history continues another one, and so begins with the first database that has data.
     is_fork: bool,
+    /// Members that were restored separately differ in their revisions at this index, so the fork begins after it.
+    pub(super) unsettled_index: u64,
     /// The highest revision of any member. The history lacks it if that member's database was unreadable.
     pub(super) reached: i64,
     has_digests: bool,
@@ -115,6 +117,9 @@ impl Ledger {
 
     /// Begins a fork with the member's state at `index`, unless the member has no data. Later members are compared with it.
     fn begin_fork(&mut self, member: &Observed<'_>, index: u64) -> Checked {
+        if self.unsettled_index > 0 && index <= self.unsettled_index {
+            return Ok(());
+        }
         let revision = member.store.revision();
         if self.records.contains_key(&index) && revision > 1 {
             return self.compare(member, index, Property::StateMachineSafety);

@@ -92,6 +92,7 @@ bugs! {
     a_join_that_is_recorded_late: JoinRecordedLate, Recovery, 1, "not healthy";
     a_promotion_of_an_operators_learner: AddedLearnerPromoted, Recovery, 1, "promoted itself";
     a_removed_joiner_that_returns: RemovedJoinerReturns, Recovery, 1, "is back after its removal";
+    a_leftover_that_undoes_a_repeated_restore: LeftoverAdopted, Recovery, 5, "repeats the revisions of an earlier restore";
     a_follower_that_is_not_pinned: FollowForgotten, Recovery, 13, "without the recovered member";
     members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 3, "state machine safety:";
     a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 6, "claims an age";

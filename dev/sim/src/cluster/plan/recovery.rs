@@ -44,6 +44,8 @@ pub enum Episode {
     SharedFlag,
     /// The operator forces an outvoted member, and adds another.
     Override,
+    /// Each member is restored by itself to the clock's revision, and one may be left over from a first attempt.
+    SeparateRestores,
 }
 
 pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
@@ -76,6 +78,7 @@ pub(super) fn draw(seed: u64) -> (Settings, Vec<Timed>, u64) {
     episodes.extend((seed % 6 == 1).then_some(Episode::WipedVoter));
     episodes.extend((seed % 12 == 8).then_some(Episode::ForgottenFlag));
     episodes.extend((seed % 12 == 9).then_some(Episode::SharedFlag));
+    episodes.extend((seed % 9 == 5).then_some(Episode::SeparateRestores));
     if seed % 50 == 49 {
         // It needs a quorum without one member, a B+tree to forge, and a log that still has its first entry.
         (settings.members, settings.lsm) = (3, 0);

@@ -14,6 +14,7 @@ mod old_member;
 mod operator;
 mod outvote;
 mod promotion;
+mod separate;
 mod slips;
 
 use varve_server::stepped::{Reply, Response};
@@ -69,6 +70,7 @@ impl World<'_> {
             Episode::ForgottenFlag => self.restart_forced_member(),
             Episode::SharedFlag => self.force_two_members(),
             Episode::Override => self.keep_outvoted_data(),
+            Episode::SeparateRestores => self.restore_separately(),
             Episode::Join => self.grow(),
             Episode::WrongDonor => self.copy_from_wrong_donor(),
         }

@@ -2,7 +2,7 @@
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use varve_raftnode::membership::{Cluster, Member, cluster_id};
+use varve_raftnode::membership::{Cluster, Member};
 use varve_state::recover::Provenance;
 
 use super::choice::{Outcome, Peer, Stage};
@@ -24,8 +24,6 @@ pub(super) struct Own {
     provenance: Provenance,
     /// The last index of an unserved log, which has one entry per member.
     last_index: u64,
-    /// The cluster ID of a restore with `--bump-revision=0`.
-    unbumped_id: u64,
 }
 
 impl Own {
@@ -35,7 +33,6 @@ impl Own {
             id,
             provenance,
             last_index: members.members().count() as u64,
-            unbumped_id: cluster_id(members.members().map(|member| member.id)),
         };
         (provenance.restore_id.is_some() && own.is_bumped(provenance)).then_some(own)
     }
@@ -52,7 +49,6 @@ impl Own {
     /// Without a bump, a result keeps its history, and so differs from the others in more than its revision.
     fn is_bumped(&self, provenance: Provenance) -> bool {
         provenance.revision > self.provenance.source_revision
-            && provenance.cluster_id != self.unbumped_id
     }
 
     /// Also returns why any of `members` can never be in this member's cluster.

@@ -155,3 +155,6 @@ fn move_revision(engine: &dyn Engine, adoption: Adoption) -> Result<Option<Batch
     }
     Ok(Some(batch))
 }
+
+#[cfg(test)]
+mod tests;
