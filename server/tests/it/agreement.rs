@@ -1,5 +1,6 @@
-//! On generated damage, the server, `varve preflight`, `varveutl verify` and `varveutl promote` reach the same verdict
-//! and the same data. `docs/ARCHITECTURE.md` lists the policies in which they may differ.
+//! On generated damage, the server, `varve preflight` and `varveutl verify` reach the same verdict, and `varve recover` the
+//! same data. `docs/ARCHITECTURE.md` lists the policies in which they may differ.
+use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
@@ -12,7 +13,7 @@ use varve_vfs::RealFs;
 use varve_wal::{Record, SegmentSalvage, Wal};
 
 use crate::client::{Client, block_on};
-use crate::harness::{CLIENT_PORT, Member, Server, require_varve, scratch};
+use crate::harness::{CLIENT_PORT, Member, Server, recover, require_varve, scratch};
 
 const SEGMENT: &str = "member/wal/0000000000000000-0000000000000000.wal";
 const SNAP: &str = "member/snap";
@@ -187,20 +188,18 @@ fn run(command: &mut Command) -> (bool, String) {
     (output.status.success(), text)
 }
 
-/// Returns the data that the server and the promoted copy serve, or `None` if all four reject the directory.
+/// Returns the data that the server and a recovered copy serve, or `None` if the server rejects the directory.
 fn agreed_data(member: &Member, has_lost_entries: bool) -> Option<Data> {
-    let mut promoted = member.clone();
-    promoted.data_dir.set_file_name("promoted");
+    let mut recovered = member.clone();
+    recovered.data_dir.set_file_name("recovered");
     let utl = || Command::new(program("varveutl"));
     let verify = run(utl().args(["verify", "--data-dir"]).arg(&member.data_dir));
     let preflight = run(Command::new(&member.program.path)
         .args(["preflight", "--offline"])
         .args(member.command().get_args()));
-    let promote = run(utl()
-        .arg("promote")
-        .arg(&member.data_dir)
-        .arg("--data-dir")
-        .arg(&promoted.data_dir));
+    let copy = recovered.command();
+    let source = [OsStr::new("--use"), member.data_dir.as_os_str()];
+    let recovery = recover(&copy.get_args().chain(source).collect::<Vec<_>>());
     // Even a rejected start truncates a torn record, so this lists the intact ones, wherever they are.
     let wal = || {
         let items = SegmentSalvage::open(&RealFs::shared(), &member.data_dir.join(SEGMENT));
@@ -214,10 +213,12 @@ fn agreed_data(member: &Member, has_lost_entries: bool) -> Option<Data> {
     let served = member.try_start().map(data);
 
     let report = format!(
-        "{verify:?}\n{preflight:?}\n{promote:?}\n{:?}",
+        "{verify:?}\n{preflight:?}\n{recovery:?}\n{:?}",
         served.as_ref().err()
     );
-    assert_eq!([preflight.0, promote.0], [served.is_ok(); 2], "{report}");
+    assert_eq!(preflight.0, served.is_ok(), "{report}");
+    // Policy: a recovery also takes what is left of files that a start rejects.
+    assert!(recovery.is_ok() || served.is_err(), "{report}");
     // Policy: verify also fails on a loss that a start survives.
     assert!(
         verify.0 == served.is_ok() || has_lost_entries && !verify.0,
@@ -232,10 +233,11 @@ fn agreed_data(member: &Member, has_lost_entries: bool) -> Option<Data> {
     }
     let Ok(served) = served else {
         assert!(wal() == wal_before, "a rejected start changed the records");
+        drop(fs::remove_dir_all(&recovered.data_dir));
         return None;
     };
-    assert_eq!(served, data(promoted.start()));
-    fs::remove_dir_all(&promoted.data_dir).unwrap();
+    assert_eq!(served, data(recovered.start()));
+    fs::remove_dir_all(&recovered.data_dir).unwrap();
     Some(served)
 }
 

@@ -121,7 +121,14 @@ impl Archive {
     fn restore(&self, to: &str) -> Result<State, String> {
         let data_dir = self.dir.path().join("restored");
         let Output { status, stderr, .. } = Command::new(&self.varveutl)
-            .args(["restore", "--from", &self.url(), to, "--data-dir"])
+            .args([
+                "restore",
+                "--from",
+                &self.url(),
+                to,
+                "--bump-revision=0",
+                "--data-dir",
+            ])
             .arg(&data_dir)
             .output()
             .unwrap();
@@ -399,7 +406,7 @@ fn a_member_that_lost_its_disk_begins_with_its_bucket_whatever_that_went_through
             State::of(&mut client).await
         });
         // No revision that a client has seen comes again with other content.
-        assert_eq!(found.revision, expected.revision + 1_000_000_000);
+        assert!(found.revision > expected.revision.max(1 << 40));
         assert!(found.kvs == expected.kvs && found.leases == expected.leases);
         wait_for("the new database", || {
             (!bucket.timelines().is_subset(&known)).then_some(())

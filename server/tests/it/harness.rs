@@ -331,3 +331,25 @@ fn get_at(address: (Ipv4Addr, u16), path: &str) -> Option<String> {
     let response = request.send(address).ok()?;
     (response.status() == 200).then(|| response.text())
 }
+
+/// Prints a plan of `varve recover` with these arguments, and applies it. Returns the output of the last command.
+pub(crate) fn recover<S: AsRef<std::ffi::OsStr>>(args: &[S]) -> Result<String, String> {
+    let run = |more: &[&str]| {
+        let mut command = Command::new(binary().path);
+        let output = command
+            .arg("recover")
+            .args(args)
+            .args(more)
+            .output()
+            .unwrap();
+        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        if output.status.success() {
+            Ok(text)
+        } else {
+            Err(text)
+        }
+    };
+    let plan = run(&[])?;
+    let (_, id) = plan.rsplit_once("--apply ").expect(&plan);
+    run(&["--apply", id.split_whitespace().next().unwrap()])
+}

@@ -40,6 +40,7 @@ fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
         assert_eq!(lease, 7);
     });
     let before = look(&server);
+    let kvs = block_on(async { Client::connect(&server).await.all(0).await }).kvs;
     let saved = dir.path().join("saved.db");
     let endpoint = format!("--endpoints={}", server.url());
     run(Command::new(etcdctl)
@@ -51,12 +52,17 @@ fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
         path: etcd,
         flags: Vec::new(),
     };
-    for (tool, name) in [(&varveutl, "ours"), (&etcdutl, "theirs")] {
+    for (tool, name, flag) in [
+        (&varveutl, "ours", Some("--bump-revision=0")),
+        (&varveutl, "bumped", None),
+        (&etcdutl, "theirs", None),
+    ] {
         std::fs::create_dir(dir.path().join(name)).unwrap();
         let ours = Member::new(&dir.path().join(name)).in_etcds_file();
         let peer = format!("http://{}:{PEER_PORT}", ours.address);
         run(Command::new(tool)
             .args(["snapshot", "restore", "--name", "s1"])
+            .args(flag)
             .args(["--initial-cluster", &format!("s1={peer}")])
             .args(["--initial-cluster-token", "tkn"])
             .args(["--initial-advertise-peer-urls", &peer])
@@ -69,7 +75,13 @@ fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
         };
         for member in [ours, theirs] {
             let server = member.start();
-            assert_eq!(look(&server), before, "{name}, {:?}", member.program);
+            let found = block_on(async { Client::connect(&server).await.all(0).await });
+            assert_eq!(found.kvs, kvs, "{name}, {:?}", member.program);
+            if name == "bumped" {
+                assert!(found.header.unwrap().revision > 1 << 40);
+            } else {
+                assert_eq!(look(&server), before, "{name}, {:?}", member.program);
+            }
             server.stop();
         }
     }

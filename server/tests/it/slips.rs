@@ -118,7 +118,12 @@ fn restore_all(group: &mut Group) {
         wipe(group, seat);
         let seat = &group.seats[seat];
         let restore = Command::new(varve_testkit::program("varveutl"))
-            .args(["snapshot", "restore", "--initial-cluster-token=tkn"])
+            .args([
+                "snapshot",
+                "restore",
+                "--initial-cluster-token=tkn",
+                "--bump-revision=0",
+            ])
             .args(["--name", &seat.name, "--initial-cluster"])
             .arg(group.initial_cluster(&ALL))
             .args(["--initial-advertise-peer-urls", &seat.peer_url()])

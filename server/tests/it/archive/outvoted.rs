@@ -114,7 +114,6 @@ fn no_command_uses_a_fenced_members_data_unless_it_is_selected() {
     for args in [
         &["verify", &dir][..],
         &["verify", &database],
-        &["promote", &dir, &copy],
         &["snapshot", "restore", &database, "--skip-hash-check", &copy],
     ] {
         let error = utl(&[], args).unwrap_err();

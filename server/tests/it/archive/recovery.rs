@@ -92,6 +92,7 @@ fn members_restored_in_turn_form_a_cluster_only_from_one_point() {
             &cluster,
             "--initial-advertise-peer-urls",
             &peer,
+            "--bump-revision=0",
         ];
         utl(&[], &[&flags, target].concat())
     };
@@ -217,7 +218,14 @@ fn the_suggested_recovery_point_includes_changes_without_a_revision() {
 
     let restored = dir.path().join("restored");
     let data_dir = restored.to_str().unwrap();
-    let restore = ["restore", "--from", &url, "--data-dir", data_dir];
+    let restore = [
+        "restore",
+        "--from",
+        &url,
+        "--data-dir",
+        data_dir,
+        "--bump-revision=0",
+    ];
     let error = utl(&[], &[&restore[..], &["--to-revision=1000"]].concat()).unwrap_err();
     let (_, flags) = error.split_once("To restore that point, use ").unwrap();
     let flags: Vec<_> = restore

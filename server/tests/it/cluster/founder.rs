@@ -42,6 +42,7 @@ fn restore_founder(group: &Group, backup: &Path) {
         "restore",
         backup.to_str().unwrap(),
         "--initial-cluster-token=tkn",
+        "--bump-revision=0",
         "--name=m0",
         &format!("--initial-cluster={}", group.initial_cluster(&[0])),
         &format!(
@@ -281,6 +282,7 @@ fn rewind(group: &mut Group, flag: &str, token: &str) {
         "restore",
         &flag.replace("--archive", "--from"),
         &format!("--initial-cluster-token={token}"),
+        "--bump-revision=0",
         "--name=m0",
         &format!("--initial-cluster={}", group.initial_cluster(&[0])),
         &format!(

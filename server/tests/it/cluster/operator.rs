@@ -38,6 +38,7 @@ pub(super) fn restore(group: &mut Group, seat: usize, backup: &Path) {
         "restore",
         backup.to_str().unwrap(),
         "--initial-cluster-token=tkn",
+        "--bump-revision=0",
         &format!("--name={}", seat.name),
         &format!("--initial-cluster={}", group.initial_cluster(&members)),
         &format!("--initial-advertise-peer-urls={}", seat.peer_url()),

@@ -323,7 +323,9 @@ fn restored() -> Group {
     }
     run(
         &group,
-        &format!("varveutl snapshot restore BACKUP {member} && mv BACKUP ORIGIN"),
+        &format!(
+            "varveutl snapshot restore BACKUP {member} --bump-revision=1000 && mv BACKUP ORIGIN"
+        ),
         0,
     );
     group.restart(0);

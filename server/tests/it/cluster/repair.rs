@@ -234,6 +234,7 @@ fn a_restored_member_rebuilds_only_from_its_archive() {
         "snapshot",
         "restore",
         backup.to_str().unwrap(),
+        "--bump-revision=0",
         "--name=m0",
         "--initial-cluster",
         &initial,
@@ -340,8 +341,6 @@ fn a_restore_from_a_members_database_verifies_its_checksums() {
         "restore",
         database.to_str().unwrap(),
         "--skip-hash-check",
-        "--bump-revision=1000000000",
-        "--mark-compacted",
     ];
     assert!(utl(&restore, &group.dir.path().join("intact")));
     assert!(flip(&database) > 0);

@@ -274,15 +274,18 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
     }
     group.seats[0].stop();
     std::fs::rename(&group.seats[0].data_dir, &source).unwrap();
-    let mut promote = std::process::Command::new(varve_testkit::program("varveutl"));
-    promote
-        .arg("promote")
-        .arg(source)
-        .arg("--source-wal-dir")
-        .arg(&old)
-        .arg("--data-dir")
-        .arg(&group.seats[0].data_dir);
-    assert!(promote.output().unwrap().status.success());
+    // What `varveutl promote` of Varve 0.5 left: new IDs, a WAL in member/wal, and a receipt.
+    let (seat, member) = (&group.seats[0], group.seats[0].data_dir.join("member"));
+    crate::harness::recover(&[
+        format!("--use={}", source.display()),
+        format!("--use={}", old.display()),
+        format!("--data-dir={}", seat.data_dir.display()),
+        format!("--name={}", seat.name),
+        format!("--initial-advertise-peer-urls={}", seat.peer_url()),
+        "--alone".to_owned(),
+    ])
+    .unwrap();
+    std::fs::rename(member.join("recovered"), member.join("promotion")).unwrap();
     let database = group.seats[0].data_dir.join("member/snap/db");
     let aside = group.dir.path().join("db");
     std::fs::rename(&database, &aside).unwrap();
@@ -312,11 +315,6 @@ fn the_old_wal_is_never_replayed_onto_a_promoted_database() {
         group.ctl(&[0], &["put", "account", VALUE]);
         group.seats[0].stop();
     }
-    let rerun = promote.output().unwrap();
-    assert!(
-        String::from_utf8_lossy(&rerun.stderr).contains("has changed or moved since"),
-        "{rerun:?}"
-    );
 
     group.seats[0].flags = flags(&old);
     rejects_the_wal_with_any_database(&mut group);
@@ -399,7 +397,12 @@ fn a_restored_member_rejects_the_old_clusters_wal_at_every_start() {
 fn restore_with_members(group: &Group, backup: &Path, members: &[usize], dir: &Path) {
     let seat = &group.seats[0];
     let output = std::process::Command::new(varve_testkit::program("varveutl"))
-        .args(["snapshot", "restore", "--initial-cluster-token=tkn"])
+        .args([
+            "snapshot",
+            "restore",
+            "--initial-cluster-token=tkn",
+            "--bump-revision=0",
+        ])
         .arg(backup)
         .args(["--name", &seat.name])
         .args(["--initial-cluster", &group.initial_cluster(members)])

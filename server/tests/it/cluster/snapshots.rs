@@ -100,6 +100,8 @@ fn restore_cluster(utl: &std::path::Path) {
     for seat in &group.seats {
         let output = Command::new(utl)
             .args(["snapshot", "restore"])
+            // Old releases of etcdutl lack the flag.
+            .args(utl.ends_with("varveutl").then_some("--bump-revision=0"))
             .arg(&saved)
             .args(["--name", &seat.name, "--initial-cluster", &cluster])
             .args(["--initial-cluster-token", "restored"])

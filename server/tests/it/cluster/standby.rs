@@ -8,7 +8,7 @@ use varve_testkit::{CLIENT_PORT, HttpRequest};
 
 use super::group::{Group, etcd_37, varve, wait_for};
 use crate::golden::fingerprint;
-use crate::harness::Program;
+use crate::harness::{Program, recover};
 
 fn primary(programs: Vec<Program>, flags: &[&str]) -> Group {
     let mut group = Group::new(programs).unwrap();
@@ -43,23 +43,28 @@ fn utl(args: &[&str]) -> Value {
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
-/// Promotes a stopped seat, and points it at the new directory. Returns the command's report.
-fn promote(group: &mut Group, seat: usize, flags: &[&str]) -> Value {
+/// Recovers a stopped seat alone, with these further arguments. Returns the revision of its data.
+fn recover_alone(group: &Group, seat: usize, args: &[String]) -> i64 {
+    let seat = &group.seats[seat];
+    let own = [
+        "--alone".to_owned(),
+        format!("--name={}", seat.name),
+        format!("--data-dir={}", seat.data_dir.display()),
+        format!("--initial-advertise-peer-urls={}", seat.peer_url()),
+    ];
+    let result = recover(&[&own, args].concat()).unwrap();
+    let (_, revision) = result.split_once("Recovered revision ").unwrap();
+    revision.split(' ').next().unwrap().parse().unwrap()
+}
+
+/// Recovers a stopped seat into a new directory, and points it at that. Returns the revision of its data.
+fn promote(group: &mut Group, seat: usize) -> i64 {
     let new = group.dir.path().join("promoted");
-    let old = std::mem::replace(&mut group.seats[seat].data_dir, new.clone());
+    let old = std::mem::replace(&mut group.seats[seat].data_dir, new);
     let before = fingerprint(&old);
-    let report = utl(&[
-        &[
-            "promote",
-            old.to_str().unwrap(),
-            "--data-dir",
-            new.to_str().unwrap(),
-        ],
-        flags,
-    ]
-    .concat());
+    let revision = recover_alone(group, seat, &[format!("--use={}", old.display())]);
     assert_eq!(fingerprint(&old), before);
-    report
+    revision
 }
 
 fn get(group: &Group, seat: usize, key: &str) -> String {
@@ -142,17 +147,15 @@ fn users_leases_and_v2_keys_survive_a_promotion_and_the_return() {
         &["--enable-v2", "--snapshot-count=8", "--bcrypt-cost=4"],
     );
     let standby = group.add_seat(varve("3.5"));
-    let [old_wal, new_wal, archive] = ["old-wal", "new-wal", "archive"]
-        .map(|name| group.dir.path().join(name).display().to_string());
+    let [wal, archive] =
+        ["wal", "archive"].map(|name| group.dir.path().join(name).display().to_string());
     std::fs::create_dir(&archive).unwrap();
     let archive = format!("file://{archive}");
-    let flags = |wal| {
-        vec![
-            "--backend=lsm".to_owned(),
-            format!("--wal-dir={wal}"),
-            format!("--archive={archive}"),
-        ]
-    };
+    let flags = vec![
+        "--backend=lsm".to_owned(),
+        format!("--wal-dir={wal}"),
+        format!("--archive={archive}"),
+    ];
     let await_histories = |count| {
         wait_for("the archive's histories", || {
             (utl(&["archive", "list", "--from", &archive])["histories"]
@@ -163,7 +166,7 @@ fn users_leases_and_v2_keys_survive_a_promotion_and_the_return() {
                 .then_some(())
         });
     };
-    group.seats[standby].flags = flags(&old_wal);
+    group.seats[standby].flags.clone_from(&flags);
     join(&mut group, standby, &[0]);
     let first_site = (group.seats[0].address, CLIENT_PORT);
     let put_v2 = |path| {
@@ -190,11 +193,7 @@ fn users_leases_and_v2_keys_survive_a_promotion_and_the_return() {
     group.ctl(&[0], &["put", "lost", "with the site"]);
     group.seats[0].kill();
 
-    promote(&mut group, standby, &["--source-wal-dir", &old_wal]);
-    // The old WAL must not be mistaken for the new one.
-    group.start(standby, &[standby], "existing");
-    assert!(!group.seats[standby].wait_end().success());
-    group.seats[standby].flags = flags(&new_wal);
+    recover_alone(&group, standby, &flags);
     group.restart(standby);
     assert_eq!(everything(&group, standby)["kvs"], before["kvs"]);
     await_histories(2);
@@ -230,7 +229,15 @@ fn promote_beside(group: &mut Group) -> usize {
     group.ctl(&[standby], &["put", "site", "both"]);
     let members = group.ctl(&[0], &["member", "list"]);
     group.seats[standby].stop();
-    promote(group, standby, &[]);
+    // A recovery refuses while the primary serves, so that is away for the moment.
+    for &voter in &voters {
+        group.seats[voter].stop();
+    }
+    promote(group, standby);
+    for &voter in &voters {
+        group.start(voter, &voters, "new");
+    }
+    group.wait_healthy(0);
     group.start(standby, &[&voters[..], &[standby]].concat(), "existing");
     group.wait_healthy(standby);
     wait_for("the primary to reach the promoted member", || {

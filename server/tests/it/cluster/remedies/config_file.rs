@@ -123,19 +123,6 @@ fn a_failed_repair_leads_to_a_recovery() {
 }
 
 #[test]
-fn a_failed_promotion_leads_to_a_recovery() {
-    let mut group = cluster(1, &[]);
-    group.seats[0].stop();
-    assert!(flip(&wal(&group, 0)) > 0);
-    let promote = "varveutl promote it*0\\) --source-wal-dir wal*0 --dry-run";
-    recovery_after(&group, promote);
-    ConfigFile::new(&mut group, None);
-    let file = quote(&ConfigFile::path(&group));
-    let command = recovery_after(&group, &format!("{promote} --config-file {file}"));
-    recover_and_start(&mut group, &command, &[]);
-}
-
-#[test]
 fn a_recovery_keeps_the_settings_from_variables() {
     let mut group = cluster(1, &[]);
     group.seats[0].stop();

@@ -79,10 +79,12 @@ fn the_snapshot_that_a_member_was_restored_from_can_be_rolled_forward() {
     let again = restore_flags(&group, "again".as_ref());
     run(
         &group,
-        &format!("varveutl snapshot restore ORIGIN {again}"),
+        &format!("varveutl snapshot restore ORIGIN {again} --bump-revision=1000"),
         0,
     );
-    let restore = format!("restore --snapshot again --skip-hash-check --allow-unproven {roll}");
+    let restore = format!(
+        "restore --snapshot again --skip-hash-check --allow-unproven {roll} --bump-revision=0"
+    );
     recover_first_member(&mut group, &restore);
     assert_eq!(revision(&group), last);
 }

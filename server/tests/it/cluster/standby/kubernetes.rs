@@ -55,9 +55,7 @@ fn an_api_server_on_a_learner_recovers_after_a_promotion() {
 
     let (acknowledged, served) = kill_under_load(&mut group, standby);
     group.seats[standby].stop();
-    let last = promote(&mut group, standby, &[])["source"]["revision"]
-        .as_i64()
-        .unwrap();
+    let last = promote(&mut group, standby);
     assert!(last >= served);
     group.restart(standby);
 
