@@ -16,7 +16,7 @@ use super::Breach;
 type Graph<'a> = BTreeMap<&'a str, BTreeSet<&'a str>>;
 
 /// Circles of sibling modules that are still to be broken: their folder, and their names. Do not add any.
-const KNOWN: [(&str, &[&str]); 10] = [
+const KNOWN: [(&str, &[&str]); 9] = [
     ("backend-btree/src", &["checksums", "out", "page", "slack"]),
     ("backend-lsm/src", &["engine", "keeper"]),
     ("client/src", &["client", "concurrency", "lock_keys"]),
