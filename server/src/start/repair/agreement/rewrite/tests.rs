@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use varve_backend::{Direction, KeyRange};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
+use varve_proto::raftpb::Entry;
 use varve_state::evidence::{Db, Log, Restore};
 use varve_state::recover::{self, Bump, ClusterId, NewCluster, Source};
 use varve_state::{Identity, InitialCluster, MemberPlace};
@@ -63,7 +64,7 @@ fn contents(config: &Config, fs: &SimFs) -> (Provenance, Vec<Vec<u8>>) {
         .scan
         .changes
         .iter()
-        .map(|it| it.encode_to_vec())
+        .map(Entry::encode_to_vec)
         .collect();
     let engine = found.database.open().unwrap();
     let snapshot = engine.snapshot().unwrap();
