@@ -82,7 +82,11 @@ impl Chosen<'_> {
             )
         };
         if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
-            for entry in wal.log()?.between(applied, self.candidate.log_end.1) {
+            let last = match self.survey.request.target {
+                Target::Latest => self.candidate.log_end.1,
+                _ => wal.outline.reach(applied),
+            };
+            for entry in wal.log()?.between(applied, last) {
                 replay.add(entry?);
             }
         }

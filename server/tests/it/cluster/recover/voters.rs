@@ -69,6 +69,10 @@ fn every_source_has_the_latest_voters_and_the_others_follow_with_stale_settings(
     has_current_voters(&group, &["--use", text(&own)]);
     has_current_voters(&group, &["--use", text(&wal)]);
     has_current_voters(&group, &["--use", text(&backup), "--use", text(&wal)]);
+    has_current_voters(
+        &group,
+        &["--use", text(&backup), "--use", text(&wal), &rewind],
+    );
     group.flags = archive;
     has_current_voters(&group, &["--use", text(&backup)]);
     has_current_voters(&group, &[&rewind]);
