@@ -44,6 +44,13 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
     {
         report.error(required.to_string());
     }
+    // Only a replay of the WAL would show whether v2 authentication is enabled.
+    if let Some(required) = config.required_auth.as_ref().filter(|_| config.enable_v2) {
+        report.warning(format!(
+            "because of {}, only root can use v2 keys unless v2 authentication is enabled: enable it, or remove the setting",
+            required.setting()
+        ));
+    }
     found
 }
 

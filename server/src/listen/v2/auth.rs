@@ -60,7 +60,7 @@ pub(super) async fn answer(api: &V2Api, asked: &Asked, rest: &str) -> Result<Ans
     let caller = if is_switch && asked.method() == Method::GET {
         String::new()
     } else {
-        api.users.check_root(asked).await?
+        api.users.check_admin(asked).await?
     };
     let users = api.users.for_caller(api.client(asked, &caller));
     let answer = match (kind, name) {

@@ -20,7 +20,14 @@ impl Users {
         recursive: bool,
     ) -> Result<String, Answer> {
         if !self.are_enabled() {
-            return Ok(String::new());
+            // Without that setting, v2 clients keep working beside v3 passwords, as in etcd.
+            return match &self.core.config().required_auth {
+                Some(required) => {
+                    let subject = format!("because of {}, v2 keys", required.setting());
+                    self.check_v3_root(asked, &subject).await
+                }
+                None => Ok(String::new()),
+            };
         }
         let writes = ![Method::GET, Method::HEAD].contains(asked.method());
         let (name, roles, recursive) = match self.identify(asked).await {
@@ -45,6 +52,42 @@ impl Users {
             Ok(Some(user)) if user.roles.iter().flatten().any(|role| role == ROOT) => Ok(user.user),
             _ => Err(Answer::message(StatusCode::UNAUTHORIZED, REFUSAL)),
         }
+    }
+
+    /// Requires the right to manage users. Otherwise a stranger could become v2's root in a cluster that has passwords.
+    pub(super) async fn check_admin(&self, asked: &Asked) -> Result<String, Answer> {
+        let has_passwords =
+            self.core.auth().is_enabled() || self.core.config().required_auth.is_some();
+        if has_passwords && !self.are_enabled() {
+            return self.check_v3_root(asked, "v2 users and roles").await;
+        }
+        self.check_root(asked).await
+    }
+
+    /// Requires the password or the certificate of the v3 API's root user. `subject` starts the refusal.
+    async fn check_v3_root(&self, asked: &Asked, subject: &str) -> Result<String, Answer> {
+        let credentials = asked.head.headers.get(header::AUTHORIZATION);
+        let is_root = match credentials.and_then(|value| parse(value.as_bytes())) {
+            Some((name, typed)) if name == ROOT => {
+                let hash = self
+                    .core
+                    .auth()
+                    .rules()
+                    .stored_hash(ROOT)
+                    .unwrap_or_default();
+                self.matches(typed, String::from_utf8_lossy(&hash).into_owned())
+                    .await
+            }
+            Some(_) => false,
+            None => asked.peer.common_name.as_deref() == Some(ROOT),
+        };
+        if is_root {
+            return Ok(ROOT.to_owned());
+        }
+        let text = format!(
+            "{subject} need the password or the certificate of the v3 user root until v2 authentication is enabled"
+        );
+        Err(Answer::message(StatusCode::UNAUTHORIZED, &text))
     }
 
     /// The user that a request names, by password or by its connection's certificate.

@@ -16,7 +16,7 @@ use varve_v2store::{Code, Entry, Error, Event, Request};
 
 use super::error::AuthError;
 use super::merge;
-use super::records::{GUEST, ROOT, Role, User};
+use super::records::{GUEST, Permissions, ROOT, Role, User};
 use super::verified::Verified;
 use crate::member::core::Core;
 use crate::member::work::Work;
@@ -29,7 +29,7 @@ const BCRYPT_COST: u32 = 10;
 
 /// The users of one cluster.
 pub(in crate::listen::v2) struct Users {
-    core: Arc<Core>,
+    pub(super) core: Arc<Core>,
     /// Whether the directories are known to be there.
     has_dirs: Arc<AtomicBool>,
     verified: Arc<Verified>,
@@ -90,7 +90,12 @@ impl Users {
             return Err(AuthError::refused(StatusCode::CONFLICT, text));
         }
         if self.role_now(GUEST).await.is_err() {
-            self.create_role(Role::of_all_keys(GUEST)).await?;
+            let mut guest = Role::of_all_keys(GUEST);
+            // etcd's default would open all keys to strangers.
+            if self.core.config().required_auth.is_some() {
+                guest.permissions = Permissions::default();
+            }
+            self.create_role(guest).await?;
         }
         self.put("enabled", &true, true).await?;
         tracing::info!("enabled v2 authentication");
