@@ -2,6 +2,7 @@
 use std::path::PathBuf;
 
 use varve_settings::flags::Flags;
+use varve_settings::protections::RequiredAuth;
 use varve_settings::{ConfigError, ProxyMode};
 use varve_syntax::Url;
 use varve_tls::directory;
@@ -14,6 +15,8 @@ pub(crate) struct JoinConfig {
     /// A certificate and its key.
     pub(crate) certificate: Option<(PathBuf, PathBuf)>,
     pub(crate) password_file: Option<PathBuf>,
+    /// Without `password_file`, its root password is for a cluster that denies the other credentials.
+    pub(crate) required_auth: Option<RequiredAuth>,
     pub(crate) trusted_ca: Option<PathBuf>,
     pub(crate) certs_dir: Option<PathBuf>,
     /// Whether `--initial-cluster-state=existing` is set too.
@@ -45,6 +48,7 @@ pub(super) fn read(flags: &Flags, has_discovery: bool) -> Result<Option<JoinConf
         urls,
         certificate: cert.zip(key),
         password_file: path(&flags.join_password_file),
+        required_auth: RequiredAuth::of(flags),
         trusted_ca: path(&flags.join_trusted_ca_file)
             .or_else(|| path(&flags.trusted_ca_file))
             .or_else(|| certs_dir.as_deref().map(directory::ca)),

@@ -22,6 +22,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     };
     // The URLs may belong to another server by now.
     join.password_file = None;
+    join.required_auth = None;
     let urls = join.urls.clone();
     let others = urls
         .iter()

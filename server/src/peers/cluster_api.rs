@@ -8,7 +8,7 @@ use varve_proto::rpc::{Method, RpcError};
 use varve_tls::TlsFiles;
 use varve_tls::directory::Credentials;
 
-use crate::config::{Config, JoinConfig};
+use crate::config::{Config, JoinConfig, Url};
 
 const ROOT: &str = "root";
 const DENIALS: [RpcError; 4] = [
@@ -52,17 +52,54 @@ pub(crate) trait ClusterApi {
 pub(crate) struct Grpc<'c>(pub(crate) &'c Config);
 
 impl Grpc<'_> {
-    fn client(&self, url: &str) -> Result<Client, String> {
+    fn client(&self, url: &str, password: Option<String>) -> Result<Client, String> {
         let (config, join) = (self.0, self.0.join.clone().unwrap_or_default());
-        let password = join.password_file.as_deref().map(password).transpose()?;
-        let is_secure = url.starts_with("https:") || url.starts_with("unixs:");
         let settings = varve_client::Config {
-            tls: is_secure.then(|| tls(config, join)).transpose()?,
+            tls: is_secure(url).then(|| tls(config, join)).transpose()?,
             user: password.map(|password| (ROOT.to_owned(), password)),
             ..varve_client::Config::new([url])
         };
         Client::new(&settings).map_err(|error| error.to_string())
     }
+
+    /// The member's own root password, unless it would travel in plaintext although the operator has chosen TLS.
+    fn root_password(&self, join: &JoinConfig, url: &str) -> Result<Option<String>, CallError> {
+        let has_tls = self.0.client_tls.is_some() || join.urls.iter().any(Url::is_secure);
+        let required = join.required_auth.as_ref();
+        let Some(required) = required.filter(|_| is_secure(url) || !has_tls) else {
+            return Ok(None);
+        };
+        let password = required.root_password().map_err(|error| {
+            CallError::Denied(format!("failed to read {}: {error}", required.setting()))
+        })?;
+        Ok(password.map(|it| it.as_str().to_owned()))
+    }
+
+    async fn call(
+        &self,
+        url: &str,
+        method: Method,
+        request: &[u8],
+        password: Option<String>,
+    ) -> Result<Bytes, CallError> {
+        let client = self.client(url, password).map_err(CallError::Denied)?;
+        let call = async {
+            // Unlike a call, this does not retry while the member is down.
+            client.connect().await?;
+            let method = varve_client::Method::once(method.path());
+            client.call(method, request).await
+        };
+        let response = tokio::time::timeout(self.0.request_timeout(), call).await;
+        let response = response.map_err(|_| CallError::Failed("timed out".to_owned()))?;
+        response.map_err(|error| match error.status() {
+            Some(status) => CallError::from_message(status.message.to_string()),
+            None => CallError::Failed(error.to_string()),
+        })
+    }
+}
+
+fn is_secure(url: &str) -> bool {
+    url.starts_with("https:") || url.starts_with("unixs:")
 }
 
 fn password(path: &Path) -> Result<String, String> {
@@ -102,21 +139,20 @@ impl ClusterApi for Grpc<'_> {
         method: Method,
         request: Vec<u8>,
     ) -> BoxFuture<'a, Result<Bytes, CallError>> {
-        let (client, timeout) = (self.client(url), self.0.request_timeout());
         Box::pin(async move {
-            let client = client.map_err(CallError::Denied)?;
-            let call = async {
-                // Unlike a call, this does not retry while the member is down.
-                client.connect().await?;
-                let method = varve_client::Method::once(method.path());
-                client.call(method, &request).await
-            };
-            let response = tokio::time::timeout(timeout, call).await;
-            let response = response.map_err(|_| CallError::Failed("timed out".to_owned()))?;
-            response.map_err(|error| match error.status() {
-                Some(status) => CallError::from_message(status.message.to_string()),
-                None => CallError::Failed(error.to_string()),
-            })
+            let join = self.0.join.clone().unwrap_or_default();
+            if let Some(path) = &join.password_file {
+                let password = password(path).map_err(CallError::Denied)?;
+                return self.call(url, method, &request, Some(password)).await;
+            }
+            // A certificate goes first, because root's password may have changed since it was set.
+            let response = self.call(url, method, &request, None).await;
+            if matches!(response, Err(CallError::Denied(_)))
+                && let Some(password) = self.root_password(&join, url)?
+            {
+                return self.call(url, method, &request, Some(password)).await;
+            }
+            response
         })
     }
 }

@@ -143,13 +143,12 @@ fn joining_waits_until_required_authentication_is_enabled() {
     let mut group = Group::new(vec![binary()]).unwrap();
     let file = group.dir.path().join("password");
     std::fs::write(&file, "secret\n").unwrap();
-    let flag = |name| format!("--{name}-password-file={}", file.display());
-    group.flags = vec!["--bcrypt-cost=4".to_owned(), flag("root")];
+    let flag = format!("--root-password-file={}", file.display());
+    group.flags = vec!["--bcrypt-cost=4".to_owned(), flag];
     // `start_all` would wait until it serves keys.
     start(&mut group, 0);
     assert_eq!(roles(&group), (1, 0));
     let seat = joiner(&mut group, &[0]);
-    group.seats[seat].flags.push(flag("join"));
     start(&mut group, seat);
     wait_logged(&group, seat, "cannot join the cluster yet");
     assert_eq!(roles(&group), (1, 0));
