@@ -8,6 +8,7 @@ mod contents;
 mod effect;
 mod names;
 mod passwords;
+mod readings;
 pub mod requests;
 mod values;
 mod words;
@@ -138,7 +139,9 @@ impl Request {
 fn is_in_effect(request: &Request, flags: &Flags) -> bool {
     let value = request.value.as_str().trim();
     match request.subject {
-        Subject::Blank(_) | Subject::Unknown => false,
+        // The root password can come from its file instead.
+        Subject::Blank(name) => request.is_root_password() && flags.is_on(name),
+        Subject::Unknown => false,
         Subject::Setting(name) => has_setting(flags, name, request),
         // Scripts have similar names for other copies of the same files.
         Subject::Misspelled(name) => match Protection::of_setting(name) {
@@ -271,14 +274,4 @@ fn diagnose(source: &Source, setting: &Declaration, flags: &Flags) -> (&'static 
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::request::PROTECTIONS;
-
-    #[test]
-    fn every_protection_is_a_setting() {
-        for name in PROTECTIONS {
-            assert!(declaration(name).is_some(), "{name}");
-        }
-    }
-}
+mod tests;

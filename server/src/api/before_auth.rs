@@ -75,16 +75,22 @@ pub(super) async fn prepare(
         }
         Method::UserAdd => {
             let user: AuthUserAddRequest = decode(message.clone())?;
-            let is_root = user.name == ROOT
-                && !user.options.is_some_and(|options| options.no_password)
-                && is_root_password(core, required, user.password).await?;
+            let is_root =
+                user.name == ROOT && !user.options.is_some_and(|options| options.no_password);
             if is_root {
+                if !is_root_password(core, required, user.password).await? {
+                    return Err(wrong_password(required, "wrong password for root"));
+                }
                 delete_root(core, ctx).await?;
             }
             is_root
         }
         // Whoever created an older root user must not get the cluster.
-        Method::AuthEnable => has_root_user(core, required).await?,
+        Method::AuthEnable if has_root_user(core, required).await? => true,
+        Method::AuthEnable => {
+            let problem = "the root user is missing or has another password";
+            return Err(wrong_password(required, problem));
+        }
         _ => return check(core, ctx),
     };
     if is_admitted {
@@ -96,6 +102,17 @@ pub(super) async fn prepare(
 
 fn refusal(required: &RequiredAuth) -> Status {
     Status::new(Code::PermissionDenied, required.to_string())
+}
+
+fn wrong_password(required: &RequiredAuth, problem: &str) -> Status {
+    if !required.has_password() {
+        return refusal(required);
+    }
+    let text = format!(
+        "{problem}: add root with the password in this member's {}",
+        required.setting()
+    );
+    Status::new(Code::PermissionDenied, text)
 }
 
 /// With the gateway's metadata, the certificate is the gateway's.

@@ -2,6 +2,7 @@
 
 use std::sync::LazyLock;
 
+use super::readings;
 use crate::argv::variable_of;
 use crate::declare::Declaration;
 use crate::flags::DECLARATIONS;
@@ -34,11 +35,22 @@ fn normalize(name: &str) -> String {
 
 /// Removes the `ETCD_` or `VARVE_` of a variable, even if it has a typo.
 pub(super) fn strip_prefix(name: &str) -> Option<&str> {
-    let (prefix, rest) = name.split_once(['_', '-'])?;
-    let prefix = letters(prefix);
-    typos(&prefix, "etcd")
-        .or(typos(&prefix, "varve"))
-        .map(|_| rest)
+    let is_prefix = |prefix: &str| {
+        let prefix = letters(prefix);
+        typos(&prefix, "etcd").or(typos(&prefix, "varve")).is_some()
+    };
+    let separated = name.split_once(['_', '-']).filter(|it| is_prefix(it.0));
+    // Without a separator, only an exact rest tells the name from another program's, such as ETCDCTL_CERT.
+    let is_exact = |rest: &str| {
+        let spelling = normalize(rest);
+        readings::is_exact(rest) || SPELLINGS.iter().any(|it| it.0 == spelling)
+    };
+    let mut splits = (4..=6).filter_map(|at| name.split_at_checked(at));
+    separated
+        .or_else(|| {
+            splits.find(|(prefix, rest)| is_prefix(prefix) && !rest.is_empty() && is_exact(rest))
+        })
+        .map(|(_, rest)| rest)
 }
 
 /// The setting whose name is closest to `name`, unless none is close.

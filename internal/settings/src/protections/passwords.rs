@@ -23,6 +23,17 @@ enum Password {
     Value(Secret<String>),
 }
 
+/// Removes the line ending that a file, or a variable that was filled from one, has after the password.
+pub(super) fn trim(password: &str) -> &str {
+    password.trim_end_matches(['\r', '\n'])
+}
+
+impl Request {
+    pub(super) fn is_root_password(&self) -> bool {
+        matches!(&self.source, Source::Variable(name) if name == ROOT_PASSWORD)
+    }
+}
+
 impl RequiredAuth {
     /// Any name that asks for passwords counts, even if the root password is not given.
     pub fn of(flags: &Flags) -> Option<Self> {
@@ -33,7 +44,8 @@ impl RequiredAuth {
             });
         }
         let has_password = |request: &&Request| {
-            matches!(&request.source, Source::Variable(name) if name == ROOT_PASSWORD)
+            request.is_root_password()
+                && !request.is_blank()
                 && require_utf8(ROOT_PASSWORD, &request.value).is_ok()
         };
         let asks = |request: &&Request| request.subject.protection() == Some(Protection::Passwords);
@@ -42,13 +54,18 @@ impl RequiredAuth {
         let (Source::Flag(name) | Source::Variable(name) | Source::Key(name)) = &request.source;
         Some(Self {
             setting: name.clone(),
-            password: given.map(|request| Password::Value(request.value.clone())),
+            password: given.map(|request| Password::Value(trim(&request.value).to_owned().into())),
         })
     }
 
     /// The flag, variable or key, as the operator has written it.
     pub fn setting(&self) -> &str {
         &self.setting
+    }
+
+    /// Whether the setting also gives the root password.
+    pub fn has_password(&self) -> bool {
+        self.password.is_some()
     }
 
     /// Reads the file on each call, so a cluster that has authentication does not need it. The result is never empty.
@@ -58,7 +75,7 @@ impl RequiredAuth {
             Some(Password::Value(password)) => return Ok(Some(password.clone())),
             Some(Password::File(path)) => std::fs::read_to_string(path)?,
         };
-        match password.trim_end_matches(['\r', '\n']) {
+        match trim(&password) {
             "" => Err(io::Error::other("the file is empty")),
             password => Ok(Some(password.to_owned().into())),
         }

@@ -1,12 +1,12 @@
 //! Collects the requests for protections from the raw flags, variables and keys.
 //!
 //! A setting's own name asks for that setting's value. Any other name is examined in three independent ways: by its
-//! spelling, by its words and by the contents of its value. Whatever one of them finds must be in effect.
+//! spelling, by its words (as typed and as corrected) and by the contents of its value. Whatever one of them finds must be in effect.
 
 use std::collections::BTreeMap;
 
-use super::words::Words;
-use super::{contents, names};
+use super::words::{AUTH, Words};
+use super::{contents, names, passwords, readings};
 use crate::flags::declaration;
 use crate::known::ROOT_PASSWORD;
 use crate::request::{Protection, Request, Side, Source, Subject, is_off, is_protection};
@@ -14,8 +14,14 @@ use crate::spelling::{letters, typos};
 use crate::syntax::items;
 use crate::variables;
 
+/// A name this short is one edit from many others, so it is corrected only if its value fits.
+const MAX_VAGUE_LETTERS: usize = 4;
+
 /// Flatcar's unit for etcd always sets this.
 const FLATCAR_ROOTS: (&str, &str) = ("ETCD_SSL_DIR", "/etc/ssl/certs");
+
+/// Bitnami's image exports this, by default as `no`. It starts without a root password only if this is `yes`.
+const ALLOW_NONE: &str = "ALLOW_NONE_AUTHENTICATION";
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
 pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
@@ -36,19 +42,29 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
         .any(|(name, _)| name == "ETCD_ADVERTISE_HOST");
     let has_tarball = (variables.iter())
         .any(|(name, value)| name.starts_with("ETCD_ARCHIVE") && is_tarball(value));
+    let allows_none = variables.iter().any(|(name, value)| {
+        name.strip_prefix("ETCD_").unwrap_or(name) == ALLOW_NONE && is_yes(value)
+    });
     let mut requests = Vec::new();
     for (name, value) in variables {
+        let source = || Source::Variable(name.clone());
         let Some(rest) = names::strip_prefix(name) else {
+            let is_switch = typos(&letters(name), &letters(ALLOW_NONE)).is_some();
+            if is_switch && !value.is_empty() && !is_yes(value) {
+                let subject = Subject::Implied(Protection::Passwords);
+                requests.push(Request::new(source(), subject, value));
+            }
             continue;
         };
-        let source = || Source::Variable(name.clone());
         let subjects = match names::of_variable(name) {
             Some(setting) if variables::is_for_script(&setting.name, value) => continue,
             Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
             // Any text is a password, even "no" or a flag.
-            None if name == ROOT_PASSWORD && !value.is_empty() => {
-                vec![Subject::Implied(Protection::Passwords)]
-            }
+            None if name == ROOT_PASSWORD => match passwords::trim(value) {
+                "" if allows_none => continue,
+                "" => vec![Subject::Blank("root-password-file")],
+                _ => vec![Subject::Implied(Protection::Passwords)],
+            },
             None if is_service_link(rest, value) || (&**name, &**value) == FLATCAR_ROOTS => {
                 continue;
             }
@@ -171,23 +187,25 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     let words = Words::of(name);
     let side = side.max(words.side());
     let closest = names::closest(name, side).map(|setting| setting.name.as_str());
-    let closest = closest.or_else(|| words.setting());
+    let corrections = if letters(name).len() > MAX_VAGUE_LETTERS || is_switch_or_path(value) {
+        readings::corrections(name)
+    } else {
+        Vec::new()
+    };
+    let readings = || std::iter::once(&words).chain(&corrections);
+    let closest = closest.or_else(|| readings().find_map(Words::setting));
     if items(value).next().is_none()
         || closest.is_some_and(|name| variables::is_for_script(name, value))
     {
         return Vec::new();
     }
-    let is_on = is_off(value) == words.is_negated();
-    let mut implied = if is_on {
-        words.protections(side)
-    } else {
-        Vec::new()
-    };
-    let is_switch =
-        ["1", "enabled", "on", "password", "true", "yes"].contains(&&*value.to_ascii_lowercase());
-    let enables_auth =
-        is_switch && words.has("auth authentication password* rbac") && !words.has_caller();
-    if is_on && (enables_auth || typos(&letters(name), "rootpassword").is_some()) {
+    let mut implied = Vec::new();
+    for protection in readings().flat_map(|words| of_words(words, side, value)) {
+        if !implied.contains(&protection) {
+            implied.push(protection);
+        }
+    }
+    if is_on(&words, value) && typos(&letters(name), "rootpassword").is_some() {
         implied.push(Protection::Passwords);
     }
     if matches!(value, "1.3" | "TLS1.3" | "TLSv1.3")
@@ -218,10 +236,46 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     } else {
         contents::protection(value.trim(), file_side).map(Subject::Contents)
     });
-    if is_on && closest.is_none() && words.has("*archiv*") && !is_tarball(value) {
+    let is_archive = |words: &Words| is_on(words, value) && words.has("*archiv*");
+    if closest.is_none() && readings().any(is_archive) && !is_tarball(value) {
         subjects.push(Subject::Unknown);
     }
     subjects
+}
+
+/// The protections that one reading of a name asks for.
+fn of_words(words: &Words, side: Side, value: &str) -> Vec<Protection> {
+    if !is_on(words, value) {
+        return Vec::new();
+    }
+    let mut implied = words.protections(side.max(words.side()));
+    if !implied.is_empty() && !is_switch_or_path(value) && words.is_generic() {
+        implied.clear();
+    }
+    let is_switch = is_yes(value) || is_off(value) || value.eq_ignore_ascii_case("password");
+    if is_switch && (words.has(AUTH) || words.has("password*")) && !words.has_caller() {
+        implied.push(Protection::Passwords);
+    }
+    implied
+}
+
+fn is_on(words: &Words, value: &str) -> bool {
+    is_off(value) == words.is_negated()
+}
+
+fn is_yes(value: &str) -> bool {
+    let words = ["1", "enable", "enabled", "on", "t", "true", "y", "yes"];
+    words.iter().any(|it| it.eq_ignore_ascii_case(value.trim()))
+}
+
+/// Whether a value is a switch, a mode such as `tls` or `strict`, or a file's name.
+fn is_switch_or_path(value: &str) -> bool {
+    let words = Words::of(value);
+    is_off(value)
+        || is_yes(value.trim_matches(['"', '\'']))
+        || value.contains('/') && !value.contains(':')
+        || words.has_tls()
+        || words.has("always enforce* mutual require* strict")
 }
 
 /// Installation scripts call etcd's tarball its archive.

@@ -6,6 +6,13 @@ use crate::request::{Protection, Side};
 
 const TLS: &str = "*tls* ssl* *ssl *cert* *crt* x509* https pki pem secure security";
 
+/// Words for password authentication, unless the name is about certificates.
+pub(super) const AUTH: &str = "auth authent* authn authoris* authoriz* authz rbac";
+const ANONYMOUS: &str = "anon anonymous unauthenticated";
+
+/// These also occur in names that ask for nothing, such as a cloud's SECURITY_GROUP.
+const GENERIC: [&str; 5] = ["mutual", "secure", "security", "trust", "trusted"];
+
 /// The words of a name, in lower case.
 pub(super) struct Words(Vec<String>);
 
@@ -23,6 +30,32 @@ impl Words {
         }
         let words = spaced.split(|letter: char| !letter.is_ascii_alphanumeric());
         Self(words.map(str::to_owned).collect())
+    }
+
+    pub(super) fn iter(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(String::as_str)
+    }
+
+    /// The same name with the space-separated words `new` in place of `old`.
+    pub(super) fn replace(&self, old: &str, new: &str) -> Self {
+        let words = self.iter().map(|word| if word == old { new } else { word });
+        Self(
+            words
+                .flat_map(|it| it.split(' '))
+                .map(str::to_owned)
+                .collect(),
+        )
+    }
+
+    /// Whether only a generic word speaks of a protection, if any does.
+    pub(super) fn is_generic(&self) -> bool {
+        let specific = self.iter().filter(|word| !GENERIC.contains(word));
+        let specific = Self(specific.map(str::to_owned).collect());
+        specific.protections(Side::Clients).is_empty()
+    }
+
+    pub(super) fn has_tls(&self) -> bool {
+        self.has(TLS)
     }
 
     /// Whether a word matches one of the space-separated `patterns`. A `*` at either end stands for any letters.
@@ -55,7 +88,7 @@ impl Words {
 
     /// Whether the name says that a true value turns something off.
     pub(super) fn is_negated(&self) -> bool {
-        self.has("disable* empty no none without")
+        self.has("disable* empty no none without") != self.has(ANONYMOUS)
     }
 
     /// The setting that these words describe, among those that always have a value and protect only through it.
@@ -98,8 +131,12 @@ impl Words {
                 Protection::Authentication(side),
             ),
             (
-                self.has("admin* root*") && self.has("*pass* pwd")
-                    || self.has("auth authentication rbac")
+                self.has("admin* root*") && self.has("*pass* pw pwd")
+                    || self.has(ANONYMOUS)
+                        && (self.0.len() == 1
+                            || self.has(AUTH)
+                            || self.has("access allow* disable* enable* login* no permit*"))
+                    || self.has(AUTH)
                         && !is_caller
                         && (self.0.len() == 1 || self.has("disable* enable* none require* use")),
                 Protection::Passwords,

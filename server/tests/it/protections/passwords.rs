@@ -1,7 +1,7 @@
 //! A member that is asked for password authentication serves no data without it.
 use varve_testkit::{CLIENT_PORT, HttpRequest};
 
-use super::{Settings, accepted};
+use super::{Settings, accepted, refused};
 use crate::harness::{Member, scratch};
 use crate::preflight::expect;
 
@@ -20,6 +20,10 @@ fn any_name_for_password_authentication_requires_it() {
         "ETCD_BASIC_AUTH=on",
         "ETCD_AUTH_MODE=password",
         "ETCD_DISABLE_AUTH=false",
+        "ETCD_ENABLEAUTH=true",
+        "ETCD_ENABLE_AUTHENTIFICATION=true",
+        "ETCD_DISABLE_ANONYMOUS=true",
+        "ALLOW_NONE_AUTHENTICATION=no",
     ] {
         let required = accepted(variable, "").required_auth.expect(variable);
         assert!(variable.starts_with(required.setting()), "{variable}");
@@ -30,8 +34,16 @@ fn any_name_for_password_authentication_requires_it() {
             .is_some()
     );
     let others = "ETCD_ROOT_PASSWORD= ETCD_ENABLE_AUTH=no ETCD_AUTH_TOKEN=simple ETCD_AUTH_USER=app \
-        ETCD_ALLOW_NONE_AUTHENTICATION=yes";
+        ALLOW_NONE_AUTHENTICATION=yes";
     assert!(accepted(others, "").required_auth.is_none());
+}
+
+#[test]
+fn an_empty_root_password_is_refused_unless_a_file_has_one() {
+    let blank = "ETCD_ROOT_PASSWORD= ALLOW_NONE_AUTHENTICATION=";
+    refused(blank, "", &["ETCD_ROOT_PASSWORD is empty"]);
+    let file = accepted(&format!("{blank} ETCD_ROOT_PASSWORD_FILE=/run/x"), "");
+    assert!(file.required_auth.unwrap().has_password());
 }
 
 #[test]
@@ -60,8 +72,20 @@ fn a_stranger_changes_nothing_before_authentication_is_enabled() {
     for (path, body) in [("auth/user/add", other_root), role, grant] {
         assert_eq!(post(path, body).0, 200, "{path}");
     }
+    // Without the setting, v3 authentication closes v2's users, but not its keys.
+    assert_eq!(post("auth/enable", "{}").0, 200);
+    let v2_root = r#"{"user":"root","password":"hunter2"}"#;
+    assert_eq!(call("PUT", "/v2/auth/users/root", None, v2_root).0, 401);
+    assert_eq!(call("PUT", "/v2/keys/a?value=1", None, "").0, 201);
+    let log_in = |user: &str| {
+        let login: serde_json::Value =
+            serde_json::from_str(&post("auth/authenticate", user).1).unwrap();
+        login["token"].as_str().unwrap().to_owned()
+    };
+    let token = log_in(other_root);
+    assert_eq!(call("POST", "/v3/auth/disable", Some(&token), "{}").0, 200);
     server.stop();
-    member.wrapper = ["env", "ETCD_ROOT_PASSWORD=hunter2"]
+    member.wrapper = ["env", "ETCD_ROOT_PASSWORD=hunter2\n"]
         .map(str::to_owned)
         .into();
     let server = member.start();
@@ -88,6 +112,8 @@ fn a_stranger_changes_nothing_before_authentication_is_enabled() {
             "{path} {body}: {text}"
         );
     }
+    let (_, text) = post("auth/user/add", other_root);
+    assert!(text.contains("wrong password for root"), "{text}");
     assert_eq!(post("kv/range", key).0, 403);
     assert_eq!(call("GET", "/v2/keys/a", None, "").0, 403);
     assert_eq!(call("GET", "/varve/space", None, "").0, 403);
@@ -109,18 +135,41 @@ fn a_stranger_changes_nothing_before_authentication_is_enabled() {
     ] {
         assert_eq!(post(path, body).0, 200, "{path}");
     }
-    let login: serde_json::Value =
-        serde_json::from_str(&post("auth/authenticate", root).1).unwrap();
-    let token = login["token"].as_str();
+    let token = log_in(root);
+    let token = Some(token.as_str());
     let (_, text) = call("POST", "/v3/auth/disable", token, "{}");
     assert!(text.contains("requires authentication"), "{text}");
     assert_eq!(call("POST", "/v3/kv/put", token, key).0, 200);
     assert!(!waits());
+    assert_only_root_opens_v2(&call, v2_root);
     let log = server.output();
     assert!(
         !log.contains("hunter2") && !log.contains("variable ETCD_ROOT_PASSWORD"),
         "{log}"
     );
+}
+
+/// `call` takes a method, a path, an `Authorization` header and a body.
+fn assert_only_root_opens_v2(
+    call: &impl Fn(&str, &str, Option<&str>, &str) -> (u16, String),
+    v2_root: &str,
+) {
+    // root:hunter2 and root:other
+    let (right, wrong) = (
+        Some("Basic cm9vdDpodW50ZXIy"),
+        Some("Basic cm9vdDpvdGhlcg=="),
+    );
+    for (method, path, body, status) in [
+        ("GET", "/v2/keys/a", "", 200),
+        ("PUT", "/v2/auth/users/root", v2_root, 201),
+        ("PUT", "/v2/auth/enable", "", 200),
+        ("GET", "/v2/keys/a", "", 200),
+    ] {
+        for stranger in [None, wrong] {
+            assert_eq!(call(method, path, stranger, body).0, 401, "{path}");
+        }
+        assert_eq!(call(method, path, right, body).0, status, "{path}");
+    }
 }
 
 #[test]

@@ -71,7 +71,7 @@ fn one_telling_word_is_enough_among_any_others() {
                 "VAVRE_{}",
             ] {
                 let name = name.replace("{}", word);
-                needs(&format!("{name}=x"), base, cure);
+                needs(&format!("{name}=/x"), base, cure);
                 accepted(&format!("{name}=off {name}_2= {base}"), "");
             }
         }
