@@ -392,7 +392,7 @@ class Migration(unittest.TestCase):
         host.drop_in("etcd", "skipped", SKIPPED)
         self.fail_and_undo("to-etcd")
         host.run(f"{ctl} put key b; rm /etc/systemd/system/etcd.service.d/skipped.conf")
-        self.assertIn("no equivalent of --auto-rejoin", host.follow(*RETURN))
+        self.assertIn("no equivalent of --compat-version, --auto-rejoin", host.follow(*RETURN))
         self.assertEqual(host.run("ps -o user=,comm= -C etcd,varve | xargs"), "etcd etcd")
         self.assertEqual(host.run(f"{ctl} get key --print-value-only"), "b")
         for port, credentials in [(2379, ""), (2380, "--cert root.crt --key root.key")]:

@@ -254,7 +254,7 @@ fn to_variables(words: &[String]) -> Vec<(String, String)> {
     for word in words {
         match word.trim_start_matches('-').split_once('=') {
             Some((name, value)) if !value.is_empty() => {
-                variables.push((variable(name), value.to_owned()))
+                variables.push((variable(name), value.to_owned()));
             }
             _ => empty.push(word.as_str()),
         }
