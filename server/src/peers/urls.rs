@@ -26,14 +26,10 @@ pub(crate) async fn same_urls(a: &[String], b: &[String]) -> bool {
     }
 }
 
-/// The member called `name`, if it is listed at one of `listeners`. `member update` does not change the URL that a member's
+/// The one of `members` that is listed at one of `listeners`. `member update` does not change the URL that a member's
 /// settings advertise, but the member has to listen at the new one.
-pub(crate) async fn named_at_listener(
-    members: &[Member],
-    name: &str,
-    listeners: &[Url],
-) -> Option<Member> {
-    for member in members.iter().filter(|member| member.name == name) {
+pub(crate) async fn listed_at_listener(members: Vec<&Member>, listeners: &[Url]) -> Option<Member> {
+    for member in members {
         for url in &member.peer_urls {
             for listener in listeners {
                 if leads_to(url, &listener.to_string()).await {

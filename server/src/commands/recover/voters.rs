@@ -6,7 +6,7 @@ use varve_raftnode::membership::{Cluster, Member};
 
 use super::{Args, Failure};
 use crate::config::{Config, InitialCluster};
-use crate::peers::urls::named_at_listener;
+use crate::peers::urls::listed_at_listener;
 use crate::start::repair::listed_as;
 
 /// Whose list the operator has asked for.
@@ -51,7 +51,8 @@ impl Voters {
             .enable_all()
             .build()?;
         let own = runtime.block_on(async {
-            match named_at_listener(&members, &config.name, &config.listen_peer_urls).await {
+            let namesakes = members.iter().filter(|it| it.name == config.name);
+            match listed_at_listener(namesakes.collect(), &config.listen_peer_urls).await {
                 None => listed_as(&members, &config.peer_urls()).await,
                 own => own,
             }

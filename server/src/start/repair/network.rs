@@ -30,7 +30,7 @@ use crate::peers::proof::Proof;
 use crate::peers::routes::{
     self, Early, HistoryRequest, MemberRequest, RejoinRequest, RejoinResponse, Standing,
 };
-use crate::peers::urls::{named_at_listener, same_urls};
+use crate::peers::urls::{listed_at_listener, same_urls};
 use crate::runtime::spawn_blocking;
 use crate::start::Meanwhile;
 
@@ -129,12 +129,14 @@ impl<'a> HttpNetwork<'a> {
     /// This member among `members`. A recovered cluster awaits it at its last URL, which its settings may not advertise.
     pub(crate) async fn find_self(&self, members: &[Member]) -> Option<Member> {
         let listed = listed_as(members, &self.own_urls).await;
-        if listed.as_ref().is_some_and(|it| it.name == self.own_name) {
+        // Until a member has started, its peers may not know its name.
+        let may_be_own = |it: &&Member| it.name.is_empty() || it.name == self.own_name;
+        if listed.iter().any(|it| may_be_own(&it)) {
             return listed;
         }
         let unstarted = members.iter().filter(|it| it.client_urls.is_empty());
-        let unstarted: Vec<_> = unstarted.cloned().collect();
-        let awaited = named_at_listener(&unstarted, &self.own_name, &self.listeners).await;
+        let awaited =
+            listed_at_listener(unstarted.filter(may_be_own).collect(), &self.listeners).await;
         awaited.or(listed)
     }
 

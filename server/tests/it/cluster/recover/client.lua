@@ -11,7 +11,8 @@ local function call(path, request, count)
     local pipe = io.popen(curl:format(cjson.encode(request), arg[1], path))
     local pid, messages = pipe:read(), {}
     for at = 1, count do
-        messages[at] = cjson.decode(assert(pipe:read(), "the response has ended"))
+        local line = assert(pipe:read(), "the response has ended")
+        messages[at] = cjson.decode(line)
     end
     if path == "watch" then
         os.execute("kill " .. pid)

@@ -11,7 +11,7 @@ fn the_plan_has_the_new_revision_and_no_line_from_a_name() {
         "--bump-revision=100000000000000",
         "--bump-revision=9000000000000000000",
     );
-    refuses(&group, 0, &[name, huge], "must be below 2^62");
+    assert!(plan(&group, 0, &[name, huge], 1).contains("must be below 2^62"));
     assert!(plan(&group, 0, &[name, beyond], 0).contains("over 14 digits"));
 
     let planned = plan(&group, 0, &[name], 0);
