@@ -27,9 +27,10 @@ mod start_advice;
 pub mod stored_log;
 pub mod stored_release;
 
-pub use archive_replay::outcome::{Reached, Recovered, ReplayError};
+pub use archive_replay::outcome::{Reached, ReplayError};
 pub use archive_replay::rebuild::Rebuild;
 pub use archive_replay::replay::trial_restore;
 pub use initial_cluster::InitialCluster;
 pub use new_cluster::{Identity, MemberPlace, create_on_engine};
+pub use replay::offline::Recovered;
 pub use start_advice::StartAdvice;

@@ -102,8 +102,7 @@ fn member(
         dir: snap,
         entries: &entries,
         index: applied,
-        max_learners: 1,
-        lease_min_ttl_seconds: 2,
+        members: None,
     };
     rebuild.run(None).unwrap();
     if engine == EngineKind::Lsm {

@@ -21,20 +21,6 @@ use crate::console::Console;
 const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive (with a new URL, \
     unless the data came from that archive), and start it with: varve";
 
-/// The flags that only Varve has.
-#[derive(Args, Debug)]
-struct ServerFlags {
-    /// The server's --certs-dir, from which the member's name is derived
-    #[arg(long, value_name = "DIR")]
-    certs_dir: Option<String>,
-    /// The server's --advertise-host, from which the member's peer URL is derived
-    #[arg(long, value_name = "HOST[:PORT]")]
-    advertise_host: Option<String>,
-    /// The server's configuration file. This command's other flags override its keys
-    #[arg(long, value_name = "FILE")]
-    config_file: Option<String>,
-}
-
 #[derive(Args, Debug)]
 pub(super) struct NewMember {
     /// Name of this member [default: default]
@@ -62,31 +48,65 @@ pub(super) struct NewMember {
     /// Storage engine of the new database: btree or lsm [default: btree]
     #[arg(long, value_name = "ENGINE")]
     backend: Option<String>,
-    #[command(flatten)]
-    server: ServerFlags,
+    /// The server's --certs-dir, from which the member's name is derived
+    #[arg(long, value_name = "DIR")]
+    certs_dir: Option<String>,
+    /// The server's --advertise-host, from which the member's peer URL is derived
+    #[arg(long, value_name = "HOST[:PORT]")]
+    advertise_host: Option<String>,
+    /// The server's configuration file. This command's other flags override its keys
+    #[arg(long, value_name = "FILE")]
+    config_file: Option<String>,
 }
 
-/// The server's flags that were typed for this command. Each has its name and its value, if any.
-struct Typed<'a> {
-    texts: Vec<(&'static str, Option<&'a str>)>,
-    data_dir: Option<&'a Path>,
-    wal_dir: Option<&'a Path>,
-}
-
-/// What the server would make of the same flags.
-struct Derived {
+/// The member to create, as the server would derive it from the same flags.
+pub(super) struct Destination {
+    place: MemberPlace,
+    pub(super) new: NewCluster,
+    cluster: InitialCluster,
     flags: Flags,
     member: identity::Identity,
     /// How to start the member.
     start: String,
 }
 
-impl ServerFlags {
-    fn are_given(&self) -> bool {
-        self.certs_dir.is_some() || self.advertise_host.is_some() || self.config_file.is_some()
+impl NewMember {
+    /// # Errors
+    /// The flags do not describe a cluster that this member belongs to.
+    pub(super) fn destination(&self, data_dir: Option<&Path>, bump: Bump) -> Result<Destination> {
+        let mut flags = self.flags(data_dir)?;
+        let file = self.config_file.as_ref();
+        let default_host = file.and_then(|_| Environment::of_process().default_host);
+        let mut member = identity::derive(&mut flags, default_host);
+        // Unlike the server's, these paths need not be UTF-8.
+        member.data_dir = data_dir.map_or(member.data_dir, Path::to_owned);
+        member.wal_dir = self.wal_dir.clone().or(member.wal_dir);
+
+        let has_own_flags = file.is_some() || self.shorthands().iter().any(|it| it.1.is_some());
+        let listed = flags.initial_cluster.as_deref();
+        let cluster = match listed.filter(|text| !text.is_empty()) {
+            None if has_own_flags => InitialCluster::single(&member.name, &member.peer_urls),
+            // As in etcdutl, so that a forgotten --initial-cluster is an error and not a cluster of one.
+            _ => InitialCluster::parse(listed.unwrap_or(DEFAULT_INITIAL_CLUSTER))
+                .map_err(Error::msg)?,
+        };
+        let identity = (cluster.verify(&member.name, &member.peer_urls))
+            .and_then(|()| Identity::new(&member.name, &cluster, &flags.initial_cluster_token()))
+            .map_err(Error::msg)?;
+        let engine = flags.backend.as_deref().map(parse_engine).transpose()?;
+        let mut new = NewCluster::new(identity, ClusterId::Derived, SystemTime::now());
+        (new.bump, new.engine) = (bump, engine.unwrap_or(new.engine));
+        Ok(Destination {
+            place: MemberPlace::new(member.data_dir.clone(), member.wal_dir.as_deref()),
+            start: self.start(&member.data_dir, data_dir.is_some()),
+            new,
+            cluster,
+            flags,
+            member,
+        })
     }
 
-    fn derive(&self, typed: &Typed<'_>) -> Result<Derived> {
+    fn flags(&self, data_dir: Option<&Path>) -> Result<Flags> {
         let mut flags = Flags::default();
         if let Some(file) = &self.config_file
             && let Request::Run(read, _) =
@@ -94,43 +114,30 @@ impl ServerFlags {
         {
             flags = *read;
         }
-        for (name, text) in typed.texts.iter().chain(&self.shorthands()) {
+        for (name, text) in self.texts().into_iter().chain(self.shorthands()) {
             if let Some(text) = text {
                 let stored = flags.set(name, text);
                 stored.map_err(|cause| Error::msg(format!("invalid --{name}: {cause}")))?;
             }
         }
-        if let Some(dir) = typed.data_dir {
+        if let Some(dir) = data_dir {
             flags.data_dir = Some(dir.display().to_string());
         }
         certs_dir::expand(&mut flags).map_err(Error::msg)?;
-        let default_host = self
-            .config_file
-            .as_ref()
-            .and_then(|_| Environment::of_process().default_host);
-        let mut member = identity::derive(&mut flags, default_host);
-        // Unlike the server's, these paths need not be UTF-8.
-        member.data_dir = typed.data_dir.map_or(member.data_dir, Path::to_owned);
-        member.wal_dir = typed.wal_dir.map(Path::to_owned).or(member.wal_dir);
-        let start = self.start(typed, &member.data_dir);
-        Ok(Derived {
-            flags,
-            member,
-            start,
-        })
+        Ok(flags)
     }
 
-    fn start(&self, typed: &Typed<'_>, data_dir: &Path) -> String {
+    fn start(&self, data_dir: &Path, is_typed: bool) -> String {
         let word = |(name, text): (&'static str, Option<&str>)| {
             (name, text.map(|text| shell::word(text.as_bytes())))
         };
         // The default depends on --name, so the member's usual flags could select another, empty directory.
-        let is_needed = typed.data_dir.is_some() || self.config_file.is_none();
+        let is_needed = is_typed || self.config_file.is_none();
         let dirs = [
             ("data-dir", is_needed.then_some(data_dir)),
-            ("wal-dir", typed.wal_dir),
+            ("wal-dir", self.wal_dir.as_deref()),
         ];
-        let texts = typed.texts.iter().copied();
+        let texts = self.texts().into_iter();
         let Some(file) = &self.config_file else {
             let dirs = dirs.map(|(name, dir)| (name, dir.map(shell::path)));
             let flags = shell::flags(
@@ -159,6 +166,19 @@ impl ServerFlags {
         )
     }
 
+    /// The flags that a configuration file has keys for.
+    fn texts(&self) -> [(&'static str, Option<&str>); 5] {
+        let peer_urls = &self.initial_advertise_peer_urls;
+        [
+            ("name", &self.name),
+            ("initial-advertise-peer-urls", peer_urls),
+            ("initial-cluster", &self.initial_cluster),
+            ("initial-cluster-token", &self.initial_cluster_token),
+            ("backend", &self.backend),
+        ]
+        .map(|(name, text)| (name, text.as_deref()))
+    }
+
     fn shorthands(&self) -> [(&'static str, Option<&str>); 2] {
         [
             ("certs-dir", self.certs_dir.as_deref()),
@@ -167,113 +187,15 @@ impl ServerFlags {
     }
 }
 
-impl Derived {
-    /// Prints the members of the new cluster, and what to do next.
-    fn report(&self, cluster: &InitialCluster, console: &mut Console<'_>) -> Result<()> {
-        let members = cluster.to_string();
-        let members = varve_syntax::escape(&members);
-        if cluster.len() > 1 {
-            console.note(&format_args!(
-                "the new cluster has {} members, each of which needs this restore: {members}",
-                cluster.len()
-            ))?;
-        } else {
-            let urls = self.flags.advertise_client_urls.as_ref();
-            let url = urls.map_or("CLIENT_URL".to_owned(), |_| {
-                shell::word(join(&self.member.client_urls).as_bytes())
-            });
-            console.note(&format_args!("the new cluster has one member: {members}"))?;
-            console.note(&format_args!(
-                "do not restore other members; start them empty, with --join {url}"
-            ))?;
-        }
-        if self
-            .member
-            .data_dir
-            .metadata()
-            .is_ok_and(|dir| dir.uid() == 0)
-        {
-            console.note(&"the new files belong to root; if the member runs as another user, chown -R its data and WAL directories")?;
-        }
-        console.note(&self.start)
-    }
-}
-
-fn join(urls: &[Url]) -> String {
-    urls.iter()
-        .map(Url::to_string)
-        .collect::<Vec<_>>()
-        .join(",")
-}
-
-/// The member to create.
-pub(super) struct Destination {
-    place: MemberPlace,
-    pub(super) new: NewCluster,
-    cluster: InitialCluster,
-    derived: Derived,
-}
-
-impl NewMember {
-    /// # Errors
-    /// The flags do not describe a cluster that this member belongs to.
-    pub(super) fn destination(&self, data_dir: Option<&Path>, bump: Bump) -> Result<Destination> {
-        let derived = self.server.derive(&Typed {
-            texts: vec![
-                ("name", self.name.as_deref()),
-                (
-                    "initial-advertise-peer-urls",
-                    self.initial_advertise_peer_urls.as_deref(),
-                ),
-                ("initial-cluster", self.initial_cluster.as_deref()),
-                (
-                    "initial-cluster-token",
-                    self.initial_cluster_token.as_deref(),
-                ),
-                ("backend", self.backend.as_deref()),
-            ],
-            data_dir,
-            wal_dir: self.wal_dir.as_deref(),
-        })?;
-        let Derived { flags, member, .. } = &derived;
-        let listed = flags.initial_cluster.as_deref();
-        let cluster = match listed.filter(|text| !text.is_empty()) {
-            None if self.server.are_given() => {
-                Ok(InitialCluster::single(&member.name, &member.peer_urls))
-            }
-            // As in etcdutl, so that a forgotten --initial-cluster is an error and not a cluster of one.
-            _ => InitialCluster::parse(listed.unwrap_or(DEFAULT_INITIAL_CLUSTER)),
-        }
-        .map_err(Error::msg)?;
-        cluster
-            .verify(&member.name, &member.peer_urls)
-            .map_err(Error::msg)?;
-        let engine = flags.backend.as_deref().map(parse_engine).transpose()?;
-        let identity = Identity::new(&member.name, &cluster, &flags.initial_cluster_token());
-        let mut new = NewCluster::new(
-            identity.map_err(Error::msg)?,
-            ClusterId::Derived,
-            SystemTime::now(),
-        );
-        (new.bump, new.engine) = (bump, engine.unwrap_or(new.engine));
-        Ok(Destination {
-            place: MemberPlace::new(member.data_dir.clone(), member.wal_dir.as_deref()),
-            new,
-            cluster,
-            derived,
-        })
-    }
-}
-
 impl Destination {
     /// The `archive-key-file` in the member's configuration file.
     pub(super) fn archive_key_file(&self) -> Option<&Path> {
-        let file = self.derived.flags.archive_key_file.as_deref();
+        let file = self.flags.archive_key_file.as_deref();
         file.filter(|file| !file.is_empty()).map(Path::new)
     }
 
     pub(super) fn data_dir(&self) -> &Path {
-        &self.derived.member.data_dir
+        &self.member.data_dir
     }
 
     pub(super) fn check_is_empty(&self) -> Result<()> {
@@ -301,19 +223,36 @@ impl Destination {
         same: &str,
         console: &mut Console<'_>,
     ) -> Result<()> {
-        if built.bump() > 0 {
+        let (revision, bump) = (built.revision, built.bump());
+        if bump > 0 {
             console.note(&format_args!(
-                "the new cluster continues at revision {} (--bump-revision {}); earlier ones are compacted",
-                built.revision,
-                built.bump()
+                "the new cluster continues at revision {revision} (--bump-revision {bump}); earlier ones are compacted"
             ))?;
         }
+        let members = self.cluster.to_string();
+        let members = varve_syntax::escape(&members);
         if self.cluster.len() > 1 {
             console.note(&format_args!(
-                "restore the other members {same} --bump-revision {}",
-                built.bump()
+                "restore the other members {same} --bump-revision {bump}"
+            ))?;
+            console.note(&format_args!(
+                "the new cluster has {} members, each of which needs this restore: {members}",
+                self.cluster.len()
+            ))?;
+        } else {
+            let urls: Vec<_> = self.member.client_urls.iter().map(Url::to_string).collect();
+            let url = match self.flags.advertise_client_urls {
+                Some(_) => shell::word(urls.join(",").as_bytes()),
+                None => "CLIENT_URL".to_owned(),
+            };
+            console.note(&format_args!("the new cluster has one member: {members}"))?;
+            console.note(&format_args!(
+                "do not restore other members; start them empty, with --join {url}"
             ))?;
         }
-        self.derived.report(&self.cluster, console)
+        if self.data_dir().metadata().is_ok_and(|dir| dir.uid() == 0) {
+            console.note(&"the new files belong to root; if the member runs as another user, chown -R its data and WAL directories")?;
+        }
+        console.note(&self.start)
     }
 }

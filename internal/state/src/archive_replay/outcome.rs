@@ -1,7 +1,9 @@
-//! Results and errors of point-in-time recovery.
-use varve_archive::{ArchiveError, Position, format_time};
+//! Why the replay of an archive has failed.
+use varve_archive::{ArchiveError, format_time};
 use varve_machine::StartError;
 use varve_raftnode::Fatal;
+
+use crate::replay::offline::Recovered;
 
 /// The point that a replay reached.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -14,34 +16,12 @@ pub struct Reached {
     pub time_ms: u64,
 }
 
-/// The result of a replay.
-#[derive(Clone, Debug, Default)]
-#[non_exhaustive]
-pub struct Recovered {
-    /// The last entry applied, and the revision before any bump.
-    pub position: Position,
-    /// The Unix time of that state in milliseconds, if it is from an archive.
-    pub time_ms: u64,
-    /// The number of entries applied after the base snapshot.
-    pub entries: u64,
-    /// The HashKV of the result. Only a trial restore computes it.
-    pub hash: Option<u32>,
-    /// The revisions at which the replay matched a hash of the live member.
-    pub matched_revisions: Vec<i64>,
-    /// What proves that a WAL continues its snapshot.
-    pub evidence: Vec<String>,
-    /// The unreadable objects of an archive for which the replay used others.
-    pub skipped: Vec<String>,
-    /// Limits of the result that the operator must know.
-    pub warnings: Vec<String>,
-}
-
-impl Recovered {
-    pub(crate) fn reached(&self) -> Reached {
-        Reached {
-            index: self.position.index,
-            revision: self.position.revision,
-            time_ms: self.time_ms,
+impl From<&Recovered> for Reached {
+    fn from(recovered: &Recovered) -> Self {
+        Self {
+            index: recovered.position.index,
+            revision: recovered.position.revision,
+            time_ms: recovered.time_ms,
         }
     }
 }

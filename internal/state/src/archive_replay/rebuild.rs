@@ -3,9 +3,7 @@ use std::path::{Path, PathBuf};
 
 use varve_archive::{Chain, Position};
 use varve_machine::StartError;
-use varve_machine::apply::conf_change::{
-    Verdicts, conf_state, has_listed, learner_count, promoted,
-};
+use varve_machine::apply::conf_change::{Verdicts, conf_state, has_listed};
 use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
@@ -13,7 +11,6 @@ use varve_vfs::DynFs;
 use super::outcome::ReplayError;
 use super::replay::{apply, apply_chain, open};
 use crate::layout::DB;
-use crate::stored_log::is_conf_change;
 
 /// Consecutive committed entries, which need not fit in memory.
 pub trait EntrySource: std::fmt::Debug {
@@ -22,9 +19,6 @@ pub trait EntrySource: std::fmt::Debug {
         &self,
         visit: &mut dyn FnMut(&Entry) -> Result<(), ReplayError>,
     ) -> Result<(), ReplayError>;
-
-    /// Those that are conf changes.
-    fn conf_changes(&self) -> Vec<Entry>;
 }
 
 impl EntrySource for Vec<Entry> {
@@ -33,13 +27,6 @@ impl EntrySource for Vec<Entry> {
         visit: &mut dyn FnMut(&Entry) -> Result<(), ReplayError>,
     ) -> Result<(), ReplayError> {
         self.iter().try_for_each(visit)
-    }
-
-    fn conf_changes(&self) -> Self {
-        self.iter()
-            .filter(|entry| is_conf_change(entry))
-            .cloned()
-            .collect()
     }
 }
 
@@ -54,34 +41,15 @@ pub struct Rebuild<'a> {
     pub entries: &'a dyn EntrySource,
     /// The index that the database must reach.
     pub index: u64,
-    /// The limit for learners whose entries carry none, if the committed membership does not show their verdict.
-    pub max_learners: usize,
-    /// Has no effect: the stored TTL of a lease follows from its entry.
-    pub lease_min_ttl_seconds: i64,
+    /// The committed membership at `index`, which the replay must reproduce. It decides which learners were accepted,
+    /// because `--max-learners` may have changed since. Otherwise, an entry without a limit accepts its learner.
+    pub members: Option<&'a Cluster>,
 }
 
 impl Rebuild<'_> {
     /// Returns the path of the new database. Without a `chain`, the entries must continue the state in `dir`, and
     /// all work happens on the calling thread, so the result is deterministic.
     pub fn run(&self, chain: Option<&mut Chain>) -> Result<PathBuf, ReplayError> {
-        self.replay(chain, None)
-    }
-
-    /// Like [`run`](Self::run), and reproduces `members`, the committed membership at `index`. It decides which learners
-    /// were accepted, because `--max-learners` may have changed since.
-    pub fn run_to_members(
-        &self,
-        chain: Option<&mut Chain>,
-        members: &Cluster,
-    ) -> Result<PathBuf, ReplayError> {
-        self.replay(chain, Some(members))
-    }
-
-    fn replay(
-        &self,
-        chain: Option<&mut Chain>,
-        members: Option<&Cluster>,
-    ) -> Result<PathBuf, ReplayError> {
         let path = self.dir.join(DB);
         let failed = |index, error: &str| ReplayError::Entry {
             index,
@@ -90,7 +58,7 @@ impl Rebuild<'_> {
         let mut applier = if let Some(chain) = chain {
             let mut base = chain.fetch_base(self.fs, &path, &mut |_| ())?;
             let mut applier = open(self.fs, self.dir, Some(&base), false)?;
-            applier.parts.verdicts = self.verdicts(members);
+            applier.parts.verdicts = self.verdicts();
             let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
             let mut own = Position::default();
             self.entries.each(&mut |entry| {
@@ -109,7 +77,7 @@ impl Rebuild<'_> {
         } else {
             open(self.fs, self.dir, None, true)?
         };
-        applier.parts.verdicts = self.verdicts(members);
+        applier.parts.verdicts = self.verdicts();
         self.entries.each(&mut |entry| {
             let index = entry.index;
             if index == applier.applied + 1 && index <= self.index {
@@ -124,7 +92,7 @@ impl Rebuild<'_> {
             ));
         }
         if applier.applied == self.index
-            && members.is_some_and(|members| {
+            && self.members.is_some_and(|members| {
                 conf_state(members) != conf_state(&applier.parts.cluster.read())
             })
         {
@@ -137,12 +105,10 @@ impl Rebuild<'_> {
         Ok(path)
     }
 
-    fn verdicts(&self, members: Option<&Cluster>) -> Box<dyn Verdicts> {
-        let (members, known_to, limit) = (members.cloned(), self.index, self.max_learners);
-        let promoted: Vec<_> = promoted(&self.entries.conf_changes()).collect();
-        Box::new(move |index, id, cluster: &Cluster| match &members {
-            Some(members) if index <= known_to => has_listed(members, id),
-            _ => promoted.contains(&id) || learner_count(cluster) < limit,
+    fn verdicts(&self) -> Box<dyn Verdicts> {
+        let (members, known_to) = (self.members.cloned(), self.index);
+        Box::new(move |index, id, _: &Cluster| {
+            index > known_to || members.as_ref().is_none_or(|it| has_listed(it, id))
         })
     }
 }

@@ -13,19 +13,13 @@ use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
-use super::outcome::{Recovered, ReplayError};
+use super::outcome::ReplayError;
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::layout::DB;
 use crate::replay::Log;
-use crate::replay::offline::{applier_without_log, apply_entry, finish_compaction, open_store};
-
-/// The result of a replay, apart from the database.
-pub(crate) struct Replayed {
-    pub(crate) recovered: Recovered,
-    /// The old cluster's membership.
-    pub(crate) cluster: Cluster,
-    pub(crate) v2: V2Store,
-}
+use crate::replay::offline::{
+    Recovered, Replayed, applier_without_log, apply_entry, finish_compaction, open_store,
+};
 
 /// What a replay needs in addition to the database.
 #[derive(serde::Deserialize)]
@@ -162,7 +156,7 @@ fn stopped(error: ArchiveError, recovered: &Recovered) -> ReplayError {
     if error.is_data_loss() || matches!(error, ArchiveError::UncertainTime { .. }) {
         ReplayError::NotReached {
             missing: error,
-            reached: recovered.reached(),
+            reached: recovered.into(),
         }
     } else {
         error.into()

@@ -21,11 +21,12 @@ use super::candidate::Method;
 use super::provenance::Recovery;
 use super::source::{Wal, last_position};
 use super::{Bump, Chosen, Provenance};
-use crate::archive_replay::outcome::{Recovered, ReplayError};
+use crate::archive_replay::outcome::ReplayError;
 use crate::archive_replay::replay::replay;
 use crate::database::{Database, EngineOptions};
 use crate::layout::{DB, DataDir, REPLAY_SCRATCH, unusable};
 use crate::new_cluster::{Identity, InitialState, MemberPlace, adopt, create_with};
+use crate::replay::offline::Recovered;
 use crate::replay::{Error as WalError, RollForward};
 
 /// Takes the place of the revision in a restore's ID.
@@ -281,12 +282,11 @@ impl Chosen<'_> {
     ) -> Result<Filled, BuildError> {
         match (self.candidate.method, &self.base().member) {
             (Method::Member, Some((member, _))) => {
-                let (database, replayed) = member.copy_to(&staged.snap, progress)?;
+                let (database, mut replayed) = member.copy_to(&staged.snap, progress)?;
+                // The plan has shown them.
+                replayed.recovered.warnings.clear();
                 Ok(Filled {
-                    replayed: Some(Recovered {
-                        position: replayed.position,
-                        ..Recovered::default()
-                    }),
+                    replayed: Some(replayed.recovered),
                     database: Some(database),
                     v2: Some(replayed.v2),
                     members: Some(replayed.cluster),
@@ -332,17 +332,9 @@ impl Chosen<'_> {
                 includes_uncommitted: !request.committed_only,
             });
         }
-        let rolled = wal
-            .map(|mut it| it.apply_to(&request.fs, path))
-            .transpose()?;
+        let rolled = wal.map(|mut it| it.apply_to(&request.fs, path));
         Ok(Filled {
-            replayed: rolled.map(|rolled| Recovered {
-                position: rolled.position,
-                entries: rolled.entries,
-                evidence: rolled.evidence,
-                warnings: rolled.warnings,
-                ..Recovered::default()
-            }),
+            replayed: rolled.transpose()?,
             ..Filled::default()
         })
     }

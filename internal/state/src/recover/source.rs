@@ -324,8 +324,9 @@ impl Source {
         let replayed = member.dry_run()?;
         self.keep_database(Arc::clone(&member.engine), replayed.cluster)?;
         self.engine = Some(member.database.kind);
-        self.warnings = replayed.warnings;
-        self.member = Some((member, (replayed.position.term, replayed.position.index)));
+        self.warnings = replayed.recovered.warnings;
+        let end = replayed.recovered.position;
+        self.member = Some((member, (end.term, end.index)));
         Ok(true)
     }
 

@@ -3,6 +3,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use parking_lot::RwLock;
+use varve_archive::Position;
 use varve_backend::{Backend, BackendOptions};
 use varve_machine::CompatVersion;
 use varve_machine::Seeded;
@@ -15,6 +16,7 @@ use varve_machine::apply::{Alarms, Applier, ApplierParts, LocalOptions};
 use varve_machine::auth::AuthStore;
 use varve_mvcc::store::{Publish, Store, StoreOptions};
 use varve_proto::raftpb::{ConfChangeV2, ConfState, Entry};
+use varve_raftnode::membership::Cluster;
 use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
 use varve_v2store::Store as V2Store;
 
@@ -23,6 +25,35 @@ use crate::database::{Database, init_auth_revision};
 /// The server's defaults. A replay issues no usable tokens, and any cost gives a valid password hash.
 const TOKEN_TTL: Duration = Duration::from_mins(5);
 const BCRYPT_COST: u32 = 10;
+
+/// The result of a replay.
+#[derive(Clone, Debug, Default)]
+#[non_exhaustive]
+pub struct Recovered {
+    /// The last entry applied, and the revision before any bump.
+    pub position: Position,
+    /// The Unix time of that state in milliseconds, if it is from an archive.
+    pub time_ms: u64,
+    /// The number of entries applied after the base snapshot.
+    pub entries: u64,
+    /// The HashKV of the result. Only a trial restore computes it.
+    pub hash: Option<u32>,
+    /// The revisions at which the replay matched a hash of the live member.
+    pub matched_revisions: Vec<i64>,
+    /// What proves that a WAL continues its snapshot.
+    pub evidence: Vec<String>,
+    /// The unreadable objects of an archive for which the replay used others.
+    pub skipped: Vec<String>,
+    /// Limits of the result that the operator must know.
+    pub warnings: Vec<String>,
+}
+
+/// A replay's result, with the state that is not in its database.
+pub(crate) struct Replayed {
+    pub(crate) recovered: Recovered,
+    pub(crate) cluster: Cluster,
+    pub(crate) v2: V2Store,
+}
 
 /// An offline replay has no Raft configuration.
 struct NoRaft;

@@ -9,6 +9,7 @@ use super::error::Error;
 use super::exact::Replay;
 use super::log::Log;
 use super::machine::Machine;
+use super::offline::Recovered;
 use super::outcome::Recorder;
 use super::scratch::{Scratch, open_backend};
 use super::stored::{Role, Stored};
@@ -26,22 +27,13 @@ pub struct RollForward {
     pub includes_uncommitted: bool,
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct RolledForward {
-    pub(crate) position: Position,
-    pub(crate) entries: u64,
-    /// What was compared.
-    pub(crate) evidence: Vec<String>,
-    pub(crate) warnings: Vec<String>,
-}
-
 impl RollForward {
     /// Applies the entries to the B+tree file at `path`, which holds the backup.
-    pub(crate) fn apply_to(&mut self, fs: &DynFs, path: &Path) -> Result<RolledForward, Error> {
+    pub(crate) fn apply_to(&mut self, fs: &DynFs, path: &Path) -> Result<Recovered, Error> {
         self.replay(&Stored::new(open_backend(fs, path)?, Role::Backup)?)
     }
 
-    fn replay(&mut self, backup: &Stored) -> Result<RolledForward, Error> {
+    fn replay(&mut self, backup: &Stored) -> Result<Recovered, Error> {
         self.log.confirm(backup.index, backup.term);
         let log = &self.log;
         let is_before_backup = match self.target {
@@ -66,9 +58,9 @@ impl RollForward {
         let witness = self.database.as_ref().filter(|it| it.index >= backup.index);
         let machine = Machine::open(backup, log.outline.metadata.node_id, findings.rules, true)?;
         let mut replay = Replay::new(machine, backup, witness.as_slice(), &recorder)?;
-        let mut rolled = RolledForward {
+        let mut rolled = Recovered {
             evidence: findings.notes,
-            ..RolledForward::default()
+            ..Recovered::default()
         };
         let position = &mut rolled.position;
         (position.index, position.term) = (backup.index, backup.term);

@@ -105,8 +105,7 @@ mod tests {
             dir,
             entries: &(1..=5).map(put).collect::<Vec<_>>(),
             index: 5,
-            max_learners: 1,
-            lease_min_ttl_seconds: 0,
+            members: None,
         };
         Ok(rebuild.run(None).map(drop)?)
     }

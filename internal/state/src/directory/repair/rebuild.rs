@@ -54,14 +54,6 @@ impl EntrySource for StoredEntries<'_> {
         read.map_err(|error| StartError::Raft(error.into()))?;
         outcome
     }
-
-    fn conf_changes(&self) -> Vec<Entry> {
-        let changes = self.scan.changes.iter();
-        changes
-            .filter(|entry| entry.index <= self.last)
-            .cloned()
-            .collect()
-    }
 }
 
 impl Files {
@@ -103,15 +95,9 @@ impl Files {
             dir: &scratch,
             entries: &entries,
             index,
-            // The target's membership shows which learners were accepted.
-            max_learners: usize::MAX,
-            lease_min_ttl_seconds: 0,
+            members: (index == found.target.0).then_some(&found.target.1),
         };
-        if index == found.target.0 {
-            rebuild.run_to_members(chain, &found.target.1)?;
-        } else {
-            rebuild.run(chain)?;
-        }
+        rebuild.run(chain)?;
         self.fs.sync_dir(&scratch)?;
         Ok(image)
     }

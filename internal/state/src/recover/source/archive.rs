@@ -6,8 +6,8 @@ use varve_archive::{Archive, Chain, Position, Repository, Target};
 
 use super::{Failure, Request, Source};
 use crate::archive_replay::outcome::ReplayError;
-use crate::archive_replay::replay::Replayed;
 use crate::new_cluster::Identity;
+use crate::replay::offline::Replayed;
 
 /// The history that an archive would restore.
 #[derive(Debug)]
@@ -172,7 +172,7 @@ impl Archived {
         if self.checks.only_if_alone {
             return Err(ReplayError::NotAlone {
                 others: others.join(", "),
-                reached: replayed.recovered.reached(),
+                reached: (&replayed.recovered).into(),
             });
         }
         // A member publishes its client URLs when it first joins.

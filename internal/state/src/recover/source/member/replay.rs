@@ -11,26 +11,17 @@ use varve_machine::StartError;
 use varve_machine::apply::compat::check_cluster_version;
 use varve_machine::apply::conf_change::{learner_count, promoted};
 use varve_machine::apply::downgrade::Downgrade;
-use varve_mvcc::store::{Store, hash_snapshot};
+use varve_mvcc::store::hash_snapshot;
 use varve_proto::etcdserverpb::AlarmType;
 use varve_raftnode::membership::Cluster;
-use varve_v2store::Store as V2Store;
 
 use super::Stopped;
 use crate::database::Database;
 use crate::replay::offline::{
-    apply_entries, finish_compaction, offline_applier, open_store, without_commits,
+    Recovered, Replayed, apply_entries, finish_compaction, offline_applier, open_store,
+    without_commits,
 };
 use crate::stored_log::is_conf_change;
-
-pub(in crate::recover) struct Replayed {
-    store: Store,
-    pub(in crate::recover) v2: V2Store,
-    pub(in crate::recover) cluster: Cluster,
-    /// The last entry that was applied, without a fingerprint.
-    pub(in crate::recover) position: Position,
-    pub(in crate::recover) warnings: Vec<String>,
-}
 
 impl Stopped {
     /// Verifies every row and replays the WAL in memory.
@@ -51,12 +42,7 @@ impl Stopped {
         };
         let engine = database.open()?;
         copy(&*self.engine.snapshot()?, &*engine, progress)?;
-        let replayed = replay(self, engine, true)?;
-        finish_compaction(&replayed.store)?;
-        let backend = replayed.store.backend();
-        backend.force_commit()?;
-        backend.close()?;
-        Ok((database, replayed))
+        Ok((database, replay(self, engine, true)?))
     }
 }
 
@@ -134,12 +120,18 @@ fn replay(
     let term = source.log.term_at(applier.applied).filter(|_| is_replayed);
     let mut position = Position::from_words([applier.applied, term.unwrap_or(source.applied.1), 0]);
     position.revision = store.revision();
-    let v2 = std::mem::take(&mut *applier.parts.v2.write());
+    if is_copy {
+        finish_compaction(&store)?;
+        store.backend().force_commit()?;
+        store.backend().close()?;
+    }
     Ok(Replayed {
-        store,
-        v2,
+        recovered: Recovered {
+            position,
+            warnings,
+            ..Recovered::default()
+        },
         cluster: cluster.clone(),
-        position,
-        warnings,
+        v2: std::mem::take(&mut *applier.parts.v2.write()),
     })
 }
