@@ -128,13 +128,16 @@ pub(crate) enum Case {
     ///
     /// It precedes the cases that lead to it, because a finding gets the first case that explains it.
     LostQuorum,
+    /// Every voter's database is lost or corrupt after a forced start that bumped the revision. No entry has the bump, so
+    /// the WAL cannot rebuild the database. etcd does not bump, and replays a WAL that has the beginning of the log.
+    BumpedLog,
     /// As `LostLog`, after random WAL damage or a cut after SIGKILL, while the other members are not an intact quorum.
     /// Damage at the end of a WAL looks like a write that a crash interrupted.
     TornLog,
     /// As `NoIntactQuorum`, after a random bit flip or a partial truncation in a database.
     TornDatabase,
     /// Two histories with one token run at the same time and can reach each other. Their cluster IDs, member IDs,
-    /// indexes and terms coincide, and Raft compares nothing else.
+    /// indexes and terms can coincide, and Raft compares nothing else. An empty member can join either.
     SharedIdentity,
     /// A member's WAL was wiped, not mounted, rolled back or cut short. The member looks like one that is new or
     /// behind. If no reachable member remembers more, nothing shows the loss.
@@ -179,9 +182,11 @@ impl Case {
             Self::SoleRollback => {
                 matches!(symptom, Contradiction | WrongRevision | LeaseEndedEarly)
             }
-            Self::LostQuorum | Self::TornDatabase | Self::LostDatabase | Self::NoIntactQuorum => {
-                symptom == Unavailable
-            }
+            Self::LostQuorum
+            | Self::BumpedLog
+            | Self::TornDatabase
+            | Self::LostDatabase
+            | Self::NoIntactQuorum => symptom == Unavailable,
             Self::Forgery => symptom == ForgedValue,
             Self::FullDisk => symptom == Symptom::FullDiskOutage,
         }
@@ -191,7 +196,11 @@ impl Case {
     pub(crate) fn applies_to_etcd(self) -> bool {
         !matches!(
             self,
-            Self::TornLog | Self::TornDatabase | Self::SoleRollback | Self::LostQuorum
+            Self::TornLog
+                | Self::TornDatabase
+                | Self::SoleRollback
+                | Self::LostQuorum
+                | Self::BumpedLog
         )
     }
 }

@@ -14,7 +14,7 @@
 //! For unavailability, any finding in etcd counts, because serving wrong data is not better than refusing. There is no
 //! comparison for `SoleRollback`, for `TornLog` and `TornDatabase`, whose effects depend on file layout and timing, or
 //! if etcd could not carry out one of the steps. There is none for `LostQuorum` either, because etcd keeps the data
-//! only if the remaining log happens to have every write. The server's advice must still work in that case.
+//! only if the remaining log happens to have every write, or for `BumpedLog`. The server's advice must still work in those cases.
 
 mod rates;
 

@@ -57,7 +57,6 @@ struct Committed {
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct History {
-    /// Histories with the same token can have the same cluster ID.
     pub(crate) token: String,
     pub(crate) members: BTreeMap<Address, Role>,
     /// A membership change has had an unknown outcome.
@@ -69,6 +68,8 @@ pub(crate) struct History {
     pub(crate) harmed: BTreeSet<Name>,
     /// A leader may have had to send its database to a follower.
     pub(crate) may_send_snapshots: bool,
+    /// A forced start has removed voters, and so bumped the revision without a log entry.
+    pub(crate) is_bumped: bool,
     pub(crate) forgeries: BTreeSet<(Write, String)>,
     /// Set by a contradiction, after which the history's contents are unknown.
     pub(crate) diverged: bool,
@@ -183,15 +184,15 @@ impl Model {
     pub(crate) fn force(&mut self, from: &Extent, listed: Address, address: Address) -> HistoryId {
         let parent = self.histories[from.history].clone();
         let id = self.fork(from, &parent.token, &[address]);
-        let had_voters = parent.voters().count() > 1;
+        let is_bumped = parent.is_bumped || parent.voters().count() > 1;
         let history = &mut self.histories[id];
         history
             .contacts
             .extend(parent.contacts.iter().filter(|contact| **contact != listed));
         history.cases.extend(parent.cases);
         history.restored = &parent.restored & &from.at_least;
-        // No entry has the bump, so a new member needs a snapshot.
-        history.may_send_snapshots |= parent.may_send_snapshots || had_voters;
+        history.is_bumped = is_bumped;
+        history.may_send_snapshots |= parent.may_send_snapshots || is_bumped;
         id
     }
 

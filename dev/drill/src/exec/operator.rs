@@ -108,16 +108,11 @@ impl World {
             )
         });
         let history = match backup {
-            Some((_, extent, (tool, bump))) => {
-                // The clock's revision gives a new cluster ID, as a new token does.
-                let identity = if self.is_own_tool(tool) && bump.is_none() {
-                    format!("restored-{}", self.unique())
-                } else {
-                    token.clone()
-                };
-                let mut model = self.clients.model.lock();
-                model.restore(extent, &identity, &addresses)
-            }
+            Some((_, extent, _)) => self
+                .clients
+                .model
+                .lock()
+                .restore(extent, &token, &addresses),
             None => self.clients.model.lock().found(&token, &addresses),
         };
         self.history(history).may_send_snapshots |= self.settings.may_send_snapshots();
@@ -162,25 +157,16 @@ impl World {
         }
     }
 
-    fn tool_path(&self, tool: Tool) -> PathBuf {
-        let Programs { tools, server, .. } = &self.programs;
-        // etcd does not correct what older tools leave behind.
-        let path = tools.get(&tool).filter(|_| !server.is_etcd);
-        path.cloned().unwrap_or_else(|| server.utl())
-    }
-
-    /// Whether the `varveutl` under test does the restore. Only that one bumps the revision by default.
-    fn is_own_tool(&self, tool: Tool) -> bool {
-        !self.programs.server.is_etcd && self.tool_path(tool) == self.programs.server.utl()
-    }
-
     pub(super) fn restore_member(
         &mut self,
         name: Name,
         (snapshot, extent, (tool, bump)): Backup<'_>,
     ) -> Result<()> {
         let staged = self.scratch("restored");
-        let mut command = Command::new(self.tool_path(tool));
+        let Programs { tools, server, .. } = &self.programs;
+        // etcd does not correct what older tools leave behind.
+        let path = tools.get(&tool).filter(|_| !server.is_etcd);
+        let mut command = Command::new(path.cloned().unwrap_or_else(|| server.utl()));
         self.log(format_args!(
             "   restoring {name} with {}",
             command.get_program().display()
@@ -191,7 +177,8 @@ impl World {
             .arg("--data-dir")
             .arg(&staged);
         command.args(self.identity_flags(name));
-        let is_own = self.is_own_tool(tool);
+        // Only the tool under test bumps the revision by default.
+        let is_own = !server.is_etcd && command.get_program() == server.utl();
         if let Some(count) = bump.filter(|count| is_own || *count > 0) {
             command.arg(format!("--bump-revision={count}"));
             command.args((!is_own).then_some("--mark-compacted"));

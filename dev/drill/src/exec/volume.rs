@@ -35,7 +35,15 @@ impl World {
             auxiliary,
             ..
         } = member.contents.harm;
+        let lacks_database = |voter: &Name| {
+            let harm = self.members[voter].contents.harm;
+            harm.database || harm.database_lost
+        };
+        let needs_replay = self.voters_of(member.history()).iter().all(lacks_database);
         let mut history = self.history(member.history());
+        if needs_replay && history.is_bumped {
+            history.cases.insert(Case::BumpedLog);
+        }
         history.harmed.insert(name);
         history.cases.extend(case.filter(|_| !self.is_soak));
         if self.programs.server.is_etcd && (database || database_lost || auxiliary) {
