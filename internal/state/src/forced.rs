@@ -15,14 +15,15 @@ use varve_machine::StartError;
 use varve_machine::apply::LocalOptions;
 use varve_machine::apply::conf_change::{Verdicts, conf_state};
 use varve_machine::apply::reconcile::Membership;
-use varve_mvcc::store::{RowKey, Store};
-use varve_mvcc::{Revision, schema};
+use varve_mvcc::schema;
+use varve_mvcc::store::Store;
 use varve_raftnode::{Bootstrapped, StateMachine as _};
 use varve_v2store::Store as V2Store;
 use varve_wal::outline::FIRST_TERM;
 
 use crate::database::Database;
 use crate::directory::plan::refuse_removed;
+use crate::new_cluster::bump_to;
 use crate::recover::Bump;
 use crate::replay::offline::{apply_entries, offline_applier};
 
@@ -90,15 +91,4 @@ impl Forced {
         boot.continue_behind(index, term, conf_state(&cluster), v2)?;
         Ok(Some(revision))
     }
-}
-
-/// Makes `revision` the newest one, and compacts all earlier ones when the store is opened, as etcdutl does.
-pub(crate) fn bump_to(batch: &mut Batch, revision: i64) {
-    let row = RowKey::put(Revision::new(revision, 0)).encode();
-    batch.put(
-        schema::META,
-        schema::META_SCHEDULED_COMPACT.into(),
-        row.clone(),
-    );
-    batch.put(schema::KEY, row, Bytes::new());
 }
