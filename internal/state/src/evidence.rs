@@ -19,4 +19,4 @@ pub use objection::Objection;
 pub use pairing::Pairing;
 pub use stored::StoredState;
 pub(crate) use stored::{applied_term, number, salvage, strictly};
-pub use wal_scan::{Depth, LogScan, Origin, Overlap};
+pub use wal_scan::{Bumped, Depth, LogScan, Origin, Overlap};

@@ -59,6 +59,16 @@ pub struct LogScan {
     pub(super) needs_snap_file: bool,
     /// Whether it has an entry or a snapshot from an elected leader.
     pub has_run: bool,
+    /// The forced start's bump that the run continues, if the WAL has the whole history before it.
+    pub bumped: Option<Bumped>,
+}
+
+/// The index without an entry that a forced start's bump takes.
+#[derive(Clone, Copy, Debug)]
+pub struct Bumped {
+    pub index: u64,
+    /// The history's first request, if it precedes the bump.
+    pub first_request: Option<Position>,
 }
 
 /// The result of [`LogScan::compare`].
@@ -79,6 +89,9 @@ impl LogScan {
     pub fn read(fs: &DynFs, dir: &Path, depth: Depth) -> Result<Self, varve_wal::Error> {
         let mut scan = Self::default();
         let outline = Outline::scan(fs, dir, |outline, added| {
+            if added.breaks_run {
+                scan.bumped = scan.bump_before(outline, &added);
+            }
             scan.keep(added, depth);
             match depth {
                 Depth::Beginning => outline.has_run,
@@ -209,6 +222,28 @@ impl LogScan {
         let count = |index| self.changes.partition_point(|entry| entry.index <= index);
         let changes = self.changes.get(count(indexes.start)..count(indexes.end));
         preview(members, changes.unwrap_or_default(), None)
+    }
+
+    /// The value of `bumped` after a record that ends the run.
+    fn bump_before(&self, outline: &Outline, added: &Added) -> Option<Bumped> {
+        let index = match &added.entry {
+            Some(entry) => entry.index.saturating_sub(1),
+            None => outline.snapshots.last()?.index,
+        };
+        let Some(first) = self.first_index() else {
+            return self.bumped.filter(|it| it.index == index);
+        };
+        let last = self.changes.last().filter(|it| it.index + 1 == index)?;
+        let change = ConfChange::decode(last.data.clone()?).ok()?;
+        // Only the removals before a bump have a context.
+        let is_bump = change.r#type() == ConfChangeType::ConfChangeRemoveNode
+            && change.context.is_some_and(|context| !context.is_empty());
+        let start = self.bumped.map(|it| it.index).or(outline.restored_at());
+        let request = self.marks.iter().copied().find(|it| it.has_fingerprint());
+        (is_bump && first - 1 <= start.unwrap_or(0)).then(|| Bumped {
+            index,
+            first_request: self.bumped.and_then(|it| it.first_request).or(request),
+        })
     }
 
     fn keep(&mut self, added: Added, depth: Depth) {

@@ -37,7 +37,6 @@
 //! - A restored member loses the evidence of its restore if it starts without a fingerprint after its first WAL segment
 //!   and the restore's `.snap` file were purged. The latter is enough if etcd began its WAL. A quorum can then outvote
 //!   it, unless its revision is higher.
-//! - A restored member's lineage is unknown if it is forced with a bump before its first request.
 //! - Once a forced member has restarted without the flag, an old member that it never listed can overwrite it before its
 //!   second voter has started, or stop it with `updates the unknown member`.
 use varve_state::evidence::LogScan;
@@ -59,17 +58,17 @@ pub(super) enum Relation {
 /// The lineage of a WAL that is committed up to `commit`, or `None` unless it has every entry of its history.
 pub(super) fn derive(scan: &LogScan, commit: u64) -> Option<Lineage> {
     let is_restored = scan.restored_at.is_some();
-    let id = match scan.first_index() {
-        None if !scan.has_run => None,
-        Some(first)
-            if first - 1 <= scan.restored_at.unwrap_or(0) && scan.covers(first - 1, commit) =>
-        {
+    let start = scan.bumped.map(|it| it.index).or(scan.restored_at);
+    let request = match scan.first_index() {
+        None if !scan.has_run || scan.bumped.is_some() => None,
+        Some(first) if first - 1 <= start.unwrap_or(0) && scan.covers(first - 1, commit) => {
             let mut positions = (first..=commit).filter_map(|index| scan.at(index));
-            let request = positions.find(|position| position.has_fingerprint());
-            request.map(|position| position.cluster_id(0, 0))
+            positions.find(|position| position.has_fingerprint())
         }
         _ => return None,
     };
+    let request = scan.bumped.and_then(|it| it.first_request).or(request);
+    let id = request.map(|position| position.cluster_id(0, 0));
     Some(Lineage { id, is_restored })
 }
 
