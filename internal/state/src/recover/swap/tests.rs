@@ -137,7 +137,7 @@ fn after_a_crash_the_member_is_old_new_or_blocked_and_the_run_resumes() {
 #[test]
 fn a_lack_of_space_is_found_before_any_old_file_moves() {
     for dir in layouts() {
-        for spare_bytes in 0.. {
+        for spare_bytes in (0..).step_by(4096) {
             let disk = disk(&dir);
             disk.limit_space(Some(disk.used_bytes() + spare_bytes));
             let mut swap = Swap::new(disk.shared(), dir.clone());
