@@ -23,6 +23,7 @@ pub(crate) mod guards;
 mod object_store;
 mod outvoted;
 pub(crate) mod recovery;
+mod restored_snapshot;
 mod yielding;
 
 use bucket::{Bucket, Mood};

@@ -164,9 +164,17 @@ fn discover(
         && Outline::beginning(&context.local.fs, &context.local.wal_dir)
             .is_ok_and(|wal| wal.restored_at().is_some())
     {
-        // A snapshot does not say which history it is from, so only this cluster's ID connects them.
+        // A snapshot does not say which history it is from. Without a bump, the restore has that cluster's ID. With one,
+        // only the token connects them.
         let histories = group(&context.repository, timelines)?;
-        manifest.supersedes = leading_of_cluster(&histories, manifest.writer.cluster_id).collect();
+        let has_token = |it: &Manifest| it.writer.token_hash == manifest.writer.token_hash;
+        let earlier = histories.iter().filter(|history| {
+            history.tip().revision < initial.revision && history.manifests().any(has_token)
+        });
+        let replaced = earlier.flat_map(History::leading).map(observe);
+        manifest.supersedes = replaced
+            .chain(leading_of_cluster(&histories, manifest.writer.cluster_id))
+            .collect();
     }
     let peers = timelines
         .iter()
