@@ -66,7 +66,7 @@ pub enum ReplayError {
     /// The other members of the new cluster were restored earlier, and have already started a new history.
     #[error(
         "the other members of this cluster were already restored and started. To join them, restore the same point \
-         with --timeline {parent} --to-index {index}, and their --bump-revision if they had one. To restore all members \
+         with --timeline {parent} --to-index {index} and their --bump-revision, if they had one. To restore all members \
          again, pass --timeline {history} to each"
     )]
     #[non_exhaustive]
