@@ -187,7 +187,9 @@ fn record_that_etcd_may_tolerate_is_restored_only_on_request() {
         let scratch = backup_with(bucket, key);
         let dir = scratch.path();
         assert!(!is_good(dir, "backup", "", key), "{key}");
-        let (messages, starts) = restore_and_start(dir, "backup", " --skip-hash-check");
+        // A bump would replace the scheduled compaction.
+        let flags = " --skip-hash-check --bump-revision=0";
+        let (messages, starts) = restore_and_start(dir, "backup", flags);
         assert!(
             messages.contains("Varve does not") && !starts,
             "{key}: {messages}"

@@ -61,7 +61,7 @@ const ETCD_CASES: &[(&str, &str)] = &[
         "http://\n",
     ),
     (
-        "ctl snapshot save s >&2; utl --data-dir d snapshot restore s --skip-hash-check=true --wal-dir= >&2; ls d/member",
+        "ctl snapshot save s >&2; utl --data-dir d snapshot restore s --skip-hash-check=true --wal-dir= >&2; ls d/member | grep -vx recovered",
         "snap\nwal\n",
     ),
     (

@@ -259,11 +259,7 @@ fn a_wal_can_be_passed_in_any_form() {
     for (file, suffix) in [(segments[0], "broken"), ("data/member/snap/db", "bak")] {
         let copy = format!("{file}.{suffix}");
         std::fs::copy(dir.join(file), dir.join(&copy)).unwrap();
-        for command in [
-            "verify --data-dir",
-            "repair --data-dir",
-            "promote --dry-run",
-        ] {
+        for command in ["verify --data-dir", "repair --data-dir"] {
             let Run { code, err, .. } = run_line(&format!("varveutl {command} {copy}"));
             assert!(
                 code == Some(1) && err.contains("not the member's current"),

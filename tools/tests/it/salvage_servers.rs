@@ -53,7 +53,13 @@ fn restore_and_serve(utl: &Path, server: &Path) {
         let mut restore = Command::new(utl);
         output(
             restore
-                .args(["snapshot", "restore", "out.db", "--bump-revision=0"])
+                .args(["snapshot", "restore", "out.db"])
+                // Old releases of etcdutl lack the flag.
+                .args(
+                    Path::new(utl)
+                        .ends_with("varveutl")
+                        .then_some("--bump-revision=0"),
+                )
                 .args(&identity)
                 .current_dir(dir),
         );

@@ -94,7 +94,9 @@ fn a_restored_directory_is_what_etcdutl_makes() {
         }
         assert_eq!(found, expected, "{name} {kind}");
         if name.contains("3.5") || name.contains("3.6") {
-            assert_eq!(log(&ours), log(theirs), "{name} {kind}");
+            // A bump gives another cluster ID, which is in the first record.
+            let first = usize::from(kind == "restored-bump");
+            assert_eq!(log(&ours)[first..], log(theirs)[first..], "{name} {kind}");
         }
         let sound = varveutl(scratch.path(), &["verify", "--data-dir=new"]);
         // No supported release starts from a 3.8 database.

@@ -321,13 +321,8 @@ fn restored() -> Group {
     for dir in [dir, wal_dir] {
         std::fs::remove_dir_all(dir).unwrap();
     }
-    run(
-        &group,
-        &format!(
-            "varveutl snapshot restore BACKUP {member} --bump-revision=1000 && mv BACKUP ORIGIN"
-        ),
-        0,
-    );
+    let restore = format!("varveutl snapshot restore BACKUP {member} --bump-revision=1000");
+    run(&group, &format!("{restore} && mv BACKUP ORIGIN"), 0);
     group.restart(0);
     group
 }
