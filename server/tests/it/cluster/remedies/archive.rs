@@ -136,6 +136,7 @@ fn doctor_reports_an_archive_that_needs_a_timeline() {
         &format!("varveutl snapshot restore BACKUP {member}"),
         0,
     );
+    group.flags.push("--initial-cluster-token=new".to_owned());
     group.restart(0);
     let report = wait_for("the finding", || {
         Some(report(&group)).filter(|it| it.contains("another cluster's history"))
