@@ -132,7 +132,12 @@ fn describe(run: Result<Run, ConfigError>) -> Result<String, ConfigError> {
         Some(Discovery::Endpoints { client, .. }) => client.user.as_ref(),
         _ => None,
     };
-    Ok(format!("{config:?} {user:?}"))
+    let described = format!("{config:?} {user:?}");
+    // The refusal quotes the setting as its source spells it.
+    Ok(match &config.required_auth {
+        Some(required) => described.replace(&format!("{:?}", required.setting()), "SETTING"),
+        None => described,
+    })
 }
 
 fn from_flags(given: &[Spelling]) -> Result<String, ConfigError> {
