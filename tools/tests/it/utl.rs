@@ -2,8 +2,10 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use varve_backend::{Direction, Engine as _, KeyRange};
+use varve_backend::{Batch, Direction, Engine as _, KeyRange};
 use varve_backend_btree::BtreeEngine;
+use varve_mvcc::store::RowKey;
+use varve_mvcc::{Revision, schema};
 use varve_state::recover::Provenance;
 use varve_vfs::RealFs;
 use varve_wal::{RecordKind, Wal};
@@ -241,6 +243,52 @@ fn a_restore_continues_above_what_it_replaces_and_tells_the_others_how() {
     assert!(
         notes.contains(&format!("has reached {}", later.revision)),
         "{notes}"
+    );
+}
+
+#[test]
+fn restored_members_share_their_ids_only_if_their_contents_are_equal() {
+    let scratch = tempfile::tempdir().unwrap();
+    let row = |revision| RowKey::put(Revision::new(revision, 0)).encode();
+    // Each value overwrites the row before the newest one, in a commit of its own.
+    let ids = |name: &str, bucket, values: &[&'static str]| {
+        let engine = BtreeEngine::open_file(scratch.path().join(name)).unwrap();
+        for &value in values {
+            let mut batch = Batch::new();
+            for bucket in schema::ALL_BUCKETS {
+                batch.create_bucket(bucket);
+            }
+            batch.put(bucket, row(2), value.into());
+            batch.put(schema::KEY, row(3), "\n\x01b".into());
+            engine.commit(&batch).unwrap();
+        }
+        engine.close().unwrap();
+        let members = "default=http://localhost:2380,b=http://localhost:2381";
+        let line = format!(
+            "snapshot restore {name} --skip-hash-check --initial-cluster={members} --data-dir={name}-dir --bump-revision=9"
+        );
+        let Run { code, err, .. } = varveutl(scratch.path(), &line.split(' ').collect::<Vec<_>>());
+        assert_eq!(code, Some(0), "{err}");
+        let record = std::fs::read(scratch.path().join(format!("{name}-dir/member/recovered")));
+        let record: Provenance = serde_json::from_slice(&record.unwrap()).unwrap();
+        [record.cluster_id, record.restore_id.unwrap()]
+    };
+    let (x, y) = ("\n\x01x", "\n\x01y");
+    let mut seen = std::collections::BTreeSet::new();
+    let buckets = [
+        schema::KEY,
+        schema::LEASE,
+        schema::AUTH_USERS,
+        schema::AUTH_ROLES,
+    ];
+    for (n, bucket) in buckets.into_iter().enumerate() {
+        seen.extend(ids(&format!("x{n}"), bucket, &[x]));
+        seen.extend(ids(&format!("y{n}"), bucket, &[y]));
+    }
+    assert_eq!(seen.len(), 4 * buckets.len());
+    assert_eq!(
+        ids("fresh", schema::KEY, &[x]),
+        ids("rewritten", schema::KEY, &[y, x])
     );
 }
 

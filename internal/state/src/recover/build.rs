@@ -19,7 +19,7 @@ use varve_vfs::durable;
 
 use super::candidate::Method;
 use super::provenance::Recovery;
-use super::source::{Wal, last_position};
+use super::source::{Wal, hash_contents, last_position};
 use super::{Bump, Chosen, Provenance};
 use crate::archive_replay::outcome::ReplayError;
 use crate::archive_replay::replay::replay;
@@ -37,8 +37,8 @@ const ANY_REVISION: i64 = -1;
 pub enum ClusterId {
     /// For a recovery, so that no old member and no other recovery has it.
     Random(u64),
-    /// For a restore, which the operator may repeat on each member. It depends on the token, the members, the data's
-    /// position and the new revision, so members that differ in any of these reject each other.
+    /// For a restore, which the operator may repeat on each member. It depends on the token, the members, the data
+    /// and the new revision, so members that differ in any of these reject each other.
     Derived,
 }
 
@@ -68,6 +68,7 @@ pub struct Built {
     pub has_alarm: bool,
     /// The members in the data. Only the build finds those of an archive.
     pub old_members: Option<Cluster>,
+    restore_id: Option<u64>,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -115,16 +116,22 @@ impl NewCluster {
         self.identity.member_ids().len() > 1
     }
 
-    fn cluster_id(&self, position: Position, revision: Option<i64>, is_replayed: bool) -> u64 {
-        let of_token = self.identity.cluster_id();
+    /// `seed` is the token's cluster ID, combined with any hash of the contents.
+    fn cluster_id(
+        &self,
+        seed: u64,
+        position: Position,
+        revision: Option<i64>,
+        is_replayed: bool,
+    ) -> u64 {
         match (self.cluster_id, revision) {
             (ClusterId::Random(id), _) => id,
-            (ClusterId::Derived, Some(revision)) => position.cluster_id(of_token, revision),
+            (ClusterId::Derived, Some(revision)) => position.cluster_id(seed, revision),
             // etcd has no such restore, and it can reach another point on each member.
             (ClusterId::Derived, None) if is_replayed && self.has_peers() => {
-                position.cluster_id(of_token, 0)
+                position.cluster_id(seed, 0)
             }
-            (ClusterId::Derived, None) => of_token,
+            (ClusterId::Derived, None) => self.identity.cluster_id(),
         }
     }
 }
@@ -211,16 +218,23 @@ impl Chosen<'_> {
         let old_members = filled
             .members
             .or_else(|| Some(Rows::of_snapshot(&*snapshot).ok()?.cluster));
+        let is_shared = new.is_restore() && new.has_peers();
+        let mut seed = new.identity.cluster_id();
+        // An archive's position identifies its whole history. Snapshots with different contents can share a position.
+        if is_shared && self.base().archive.is_none() {
+            seed ^= hash_contents(&*snapshot)?;
+        }
         drop(snapshot);
         adopt(&*engine, &new.identity, revision)?;
         engine.prepare_reopening();
         Ok(Built {
             data,
-            cluster_id: new.cluster_id(position, revision, is_replayed),
+            cluster_id: new.cluster_id(seed, position, revision, is_replayed),
             revision: revision.unwrap_or(position.revision),
             bytes: engine.sizes().total_bytes,
             has_alarm,
             old_members,
+            restore_id: is_shared.then(|| position.cluster_id(seed, ANY_REVISION)),
         })
     }
 
@@ -254,7 +268,6 @@ impl Chosen<'_> {
                 position.revision,
             ),
         };
-        let restore_id = position.cluster_id(new.identity.cluster_id(), ANY_REVISION);
         let recovery = Recovery {
             provenance: Provenance {
                 cluster_id: built.cluster_id,
@@ -262,7 +275,7 @@ impl Chosen<'_> {
                 source_cluster_id: self.cluster_id(),
                 source_end,
                 source_revision,
-                restore_id: (new.is_restore() && new.has_peers()).then_some(restore_id),
+                restore_id: built.restore_id,
             },
             source_members: self.members().or(built.old_members.as_ref()).cloned(),
             replaced_members: self.survey.own_members().cloned(),

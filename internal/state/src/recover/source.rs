@@ -27,7 +27,7 @@ use varve_wal::{SegmentName, WalOptions};
 pub use self::archive::ArchiveChecks;
 use self::archive::{Archived, Histories};
 use self::given::GivenSnapshot;
-pub(super) use self::given::last_position;
+pub(super) use self::given::{hash_contents, last_position};
 use self::member::Stopped;
 use super::provenance::Recovery;
 use super::{Request, is_url};

@@ -42,7 +42,6 @@ pub(in crate::recover) fn last_position(snapshot: &dyn Snapshot) -> Result<Posit
         let value = snapshot.get(schema::META, name.as_bytes());
         value.map(Option::unwrap_or_default)
     };
-    let number = |bytes: &[u8]| bytes.first_chunk().map_or(0, |it| u64::from_be_bytes(*it));
     let mut position = Position::from_words([
         number(&meta(schema::META_CONSISTENT_INDEX)?),
         number(&meta(schema::META_TERM)?),
@@ -53,6 +52,30 @@ pub(in crate::recover) fn last_position(snapshot: &dyn Snapshot) -> Result<Posit
     let revisions = revisions.iter().flat_map(|it| RowKey::decode(it));
     position.revision = revisions.map(|it| it.revision.main).fold(1, i64::max);
     Ok(position)
+}
+
+/// A hash of the replicated rows that a restore keeps. It does not depend on the engine or the file's layout.
+pub(in crate::recover) fn hash_contents(snapshot: &dyn Snapshot) -> Result<u64, StartError> {
+    use schema::{ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY, LEASE};
+    let mut hasher = Sha256::new();
+    let mut add = |field: &[u8]| {
+        hasher.update((field.len() as u64).to_be_bytes());
+        hasher.update(field);
+    };
+    for bucket in [KEY, LEASE, AUTH, AUTH_USERS, AUTH_ROLES, ALARM, CLUSTER] {
+        let mut rows = snapshot.scan(bucket, &KeyRange::all(), Direction::Forward)?;
+        while let Some((key, value)) = rows.next()? {
+            add(&key);
+            add(&value);
+        }
+        // No key is empty, so this ends the bucket.
+        add(&[]);
+    }
+    Ok(number(&hasher.finalize()))
+}
+
+fn number(bytes: &[u8]) -> u64 {
+    bytes.first_chunk().map_or(0, |it| u64::from_be_bytes(*it))
 }
 
 impl Source {
