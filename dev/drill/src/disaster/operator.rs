@@ -73,8 +73,6 @@ fn offered(output: &str) -> Option<Vec<String>> {
 
 /// The history with the highest revision, if the command asks for `--timeline`.
 fn latest_history(output: &str) -> Option<String> {
-    // The plan escapes the line breaks in an error.
-    let output = output.replace("\\n", "\n");
     let (_, list) = output.split_once("choose one with --timeline:\n")?;
     let histories = list.lines().map_while(|line| {
         let (name, summary) = line.trim().split_once(": ")?;

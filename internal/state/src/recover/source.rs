@@ -10,7 +10,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use varve_archive::Position;
+use varve_archive::{ArchiveError, Position};
 use varve_backend::{Backend, Engine, ErrorKind};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::apply::compat::{check_cluster_version, may_serve_v2};
@@ -25,7 +25,7 @@ use varve_wal::outline::{End, Outline};
 use varve_wal::{SegmentName, WalOptions};
 
 pub use self::archive::ArchiveChecks;
-use self::archive::{Archived, Histories};
+use self::archive::{Archived, Histories, list_lines};
 use self::given::GivenSnapshot;
 pub(super) use self::given::{hash_contents, last_position};
 use self::member::Stopped;
@@ -160,7 +160,16 @@ impl Source {
     fn finish(mut self, read: Result<(), Failure>) -> Self {
         if let Err(error) = read {
             self.is_in_use = matches!(error.downcast_ref(), Some(StartError::Backend(error)) if matches!(error.kind(), ErrorKind::Locked { .. }));
-            self.fail(&error);
+            if let Some(
+                listing @ (ArchiveError::Ambiguous { .. } | ArchiveError::TooEarly { .. }),
+            ) = error.downcast_ref()
+            {
+                let (cause, histories) = list_lines(listing);
+                self.fail(&cause);
+                self.findings.extend(histories);
+            } else {
+                self.fail(&error);
+            }
         } else if self.findings.is_empty() {
             self.findings.push(EMPTY.to_owned());
         }

@@ -2,7 +2,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use varve_archive::{Archive, Chain, Position, Repository, Target};
+use varve_archive::{Archive, ArchiveError, Chain, Position, Repository, Target};
 
 use super::{Failure, Request, Source};
 use crate::archive_replay::outcome::ReplayError;
@@ -81,8 +81,10 @@ impl Source {
         }
         archive.check_keys()?;
         let mut chain = match archive.plan(request.target, request.timeline.as_deref()) {
-            Err(error @ varve_archive::ArchiveError::TooEarly { .. }) if !request.is_rewind() => {
-                self.findings.push(error.to_string());
+            Err(error @ ArchiveError::TooEarly { .. }) if !request.is_rewind() => {
+                let (cause, histories) = list_lines(&error);
+                self.findings.push(cause);
+                self.findings.extend(histories);
                 self.damage = Some("has no base to restore");
                 return Ok(());
             }
@@ -154,6 +156,14 @@ impl Source {
         });
         Ok(())
     }
+}
+
+/// Splits an error that lists histories into its cause and an indented line for each. A finding is printed as one line.
+pub(super) fn list_lines(error: &ArchiveError) -> (String, Vec<String>) {
+    let text = error.to_string();
+    let mut lines = text.split("\n  ");
+    let cause = lines.next().unwrap_or_default().to_owned();
+    (cause, lines.map(|line| format!("  {line}")).collect())
 }
 
 impl Archived {
