@@ -15,7 +15,9 @@ use varve_proto::raftpb::Message;
 use super::body::PeerBody;
 use super::codec::MAX_MESSAGE_BYTES;
 use super::direct::DirectSocket;
-use super::headers::{PEER_URLS, RAFT_TO, peer_urls, sender, text};
+use super::headers::{
+    CLUSTER_ID, CLUSTER_ID_MISMATCH, PEER_URLS, RAFT_TO, peer_urls, sender, text,
+};
 use super::host::ReceiveError;
 use super::metrics::count;
 use super::peers::Peers;
@@ -55,7 +57,12 @@ impl Peers {
             return respond::method_not_allowed("POST");
         }
         let mut response = match self.identity().check(request.headers()) {
-            Err(text) => respond::error(StatusCode::PRECONDITION_FAILED, text),
+            Err(text) => {
+                if text == CLUSTER_ID_MISMATCH && self.watches_foreign() {
+                    self.foreign_message(request).await;
+                }
+                respond::error(StatusCode::PRECONDITION_FAILED, text)
+            }
             Ok(()) => {
                 self.add_sender(&request);
                 self.message(request.into_body(), remote).await
@@ -63,6 +70,21 @@ impl Peers {
         };
         self.identity().sign(response.headers_mut());
         response
+    }
+
+    async fn foreign_message<B>(&self, request: Request<B>)
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: std::fmt::Display,
+    {
+        let cluster_id = text(request.headers(), &CLUSTER_ID).and_then(Hex::parse);
+        let body = ReceivedBody::new(request.into_body(), self.timings().read);
+        if let Some(cluster_id) = cluster_id
+            && let Ok(bytes) = body.whole(MAX_MESSAGE_BYTES).await
+            && let Ok(message) = Message::decode(bytes)
+        {
+            self.report_foreign(cluster_id, &message);
+        }
     }
 
     async fn message<B>(&self, body: B, remote: Option<IpAddr>) -> Response<PeerBody>

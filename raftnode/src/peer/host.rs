@@ -15,6 +15,14 @@ pub trait PeerHost: Send + Sync + 'static {
     /// Whether member `id` was removed. Its stream requests get a 410 response, which makes it stop.
     fn is_removed(&self, id: u64) -> bool;
 
+    /// Whether to call [`report_foreign`](Self::report_foreign). Otherwise, another cluster's messages are not read.
+    fn watches_foreign(&self) -> bool {
+        false
+    }
+
+    /// Called with a message that is rejected because it comes from the other cluster `cluster_id`.
+    fn report_foreign(&self, _cluster_id: u64, _message: &Message) {}
+
     /// Called when a peer becomes reachable. Forwarding this to the node speeds up a new cluster's first election.
     fn report_reached(&self, _id: u64) {}
 

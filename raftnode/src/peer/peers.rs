@@ -345,6 +345,16 @@ impl Peers {
             .is_some_and(|host| host.is_removed(id))
     }
 
+    pub(crate) fn watches_foreign(&self) -> bool {
+        (self.inner.host.get()).is_some_and(|host| host.watches_foreign())
+    }
+
+    pub(crate) fn report_foreign(&self, cluster_id: u64, message: &Message) {
+        if let Some(host) = self.inner.host.get() {
+            host.report_foreign(cluster_id, message);
+        }
+    }
+
     pub(crate) fn report_unknown(&self, id: u64) {
         if let Some(host) = self.inner.host.get() {
             host.report_unknown(id);

@@ -26,6 +26,7 @@ use varve_state::StartAdvice as _;
 use varve_state::evidence::{LogScan, Overlap};
 use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};
+use varve_state::recover::Provenance;
 use varve_vfs::DynFs;
 use varve_wal::outline::FIRST_TERM;
 
@@ -49,6 +50,8 @@ pub(crate) struct ForkCheck {
     gate: Mutex<Gate>,
     restores: RestoreCheck,
     recorder: Arc<Recorder>,
+    /// Whether a restore, and not a recovery, created this directory.
+    pub(crate) is_from_restore: bool,
 }
 
 impl ForkCheck {
@@ -91,6 +94,7 @@ impl ForkCheck {
             gate: Mutex::new(gate),
             restores,
             recorder,
+            is_from_restore: Provenance::is_restore(fs, dir, boot.cluster_id),
         }))
     }
 

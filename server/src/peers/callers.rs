@@ -9,8 +9,9 @@ use http::HeaderMap;
 use parking_lot::Mutex;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
+use varve_raftnode::membership::cluster_id;
 
-use super::routes::{CLUSTER_ID, PEER_URLS};
+use super::routes::{CLUSTER_ID, PEER_URLS, RAFT_TO};
 use super::tickets::Tickets;
 use crate::config::Url;
 
@@ -23,16 +24,45 @@ pub(crate) fn is_from_leader(message: &Message) -> bool {
     matches!(message.r#type(), MsgApp | MsgHeartbeat | MsgSnap)
 }
 
-/// The callers from one cluster.
+/// Whether a request from the cluster `from` to the member `to` shows that `founder` belongs to that cluster.
+///
+/// A restore changes the cluster ID and keeps the member ID. A rejoin does the opposite.
+pub(crate) fn claims_founder(founder: u64, from: u64, to: Option<u64>) -> bool {
+    to == Some(founder) || from == cluster_id([founder])
+}
+
+/// The member that listens.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Callee {
+    pub(crate) cluster_id: u64,
+    /// Its ID, if it is empty or restored, so that its real cluster can have another cluster ID.
+    pub(crate) founder: Option<u64>,
+}
+
+/// The callers from a member's cluster.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Heard {
-    cluster_id: u64,
+    callee: Callee,
     pub(crate) peer_urls: BTreeSet<String>,
     /// Their IDs and peer URLs.
     pub(crate) leaders: BTreeMap<u64, Vec<String>>,
+    /// The peer URLs of callers from other clusters, and their IDs if they lead. A cluster that was restored and has then
+    /// replaced its founder is among these.
+    pub(crate) strangers: BTreeMap<Vec<String>, Option<u64>>,
 }
 
-/// Shared by the peer listeners and the startup. It records nothing until [`listen`](Self::listen) names a cluster.
+impl Heard {
+    /// Adds a caller from the member's cluster. `leader` is its ID, if it leads.
+    pub(crate) fn add(&mut self, urls: Vec<String>, leader: Option<u64>) {
+        let room = MAX_CALLERS - self.peer_urls.len();
+        self.peer_urls.extend(urls.iter().take(room).cloned());
+        if let Some(id) = leader.filter(|_| self.leaders.len() < MAX_CALLERS) {
+            self.leaders.insert(id, urls);
+        }
+    }
+}
+
+/// Shared by the peer listeners and the startup. It records nothing until [`listen`](Self::listen) names a member.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Callers {
     heard: Arc<Mutex<Option<Heard>>>,
@@ -41,12 +71,12 @@ pub(crate) struct Callers {
 }
 
 impl Callers {
-    /// Returns the callers from this cluster since the first call with its ID.
-    pub(crate) fn listen(&self, cluster_id: u64) -> Heard {
+    /// Returns the callers since the first call with this `callee`.
+    pub(crate) fn listen(&self, callee: Callee) -> Heard {
         let mut heard = self.heard.lock();
-        heard.take_if(|heard| heard.cluster_id != cluster_id);
+        heard.take_if(|heard| heard.callee != callee);
         let none = Heard {
-            cluster_id,
+            callee,
             ..Heard::default()
         };
         heard.get_or_insert(none).clone()
@@ -55,25 +85,28 @@ impl Callers {
     /// Records a request of the Raft transport. A request for a stream has no body.
     pub(crate) fn record(&self, headers: &HeaderMap, body: &[u8]) {
         let header = |name| headers.get(name)?.to_str().ok();
-        let cluster_id = header(CLUSTER_ID).and_then(|hex| u64::from_str_radix(hex, 16).ok());
-        if let Some(heard) = &mut *self.heard.lock()
-            && cluster_id == Some(heard.cluster_id)
-        {
-            let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());
-            let urls: Vec<_> = urls
-                .iter()
-                .flatten()
-                .take(MAX_CALLERS)
-                .map(Url::to_string)
-                .collect();
-            let room = MAX_CALLERS - heard.peer_urls.len();
-            heard.peer_urls.extend(urls.iter().take(room).cloned());
-            if let Ok(message) = Message::decode(body)
-                && is_from_leader(&message)
-                && heard.leaders.len() < MAX_CALLERS
-            {
-                heard.leaders.insert(message.from, urls);
-            }
+        let id = |name| u64::from_str_radix(header(name)?, 16).ok();
+        let mut heard = self.heard.lock();
+        let (Some(heard), Some(from)) = (&mut *heard, id(CLUSTER_ID)) else {
+            return;
+        };
+        let message = Message::decode(body).ok();
+        let to = id(RAFT_TO).or(message.as_ref().map(|it| it.to));
+        let is_own = from == heard.callee.cluster_id
+            || (heard.callee.founder).is_some_and(|founder| claims_founder(founder, from, to));
+        let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());
+        let urls: Vec<_> = urls
+            .iter()
+            .flatten()
+            .take(MAX_CALLERS)
+            .map(Url::to_string)
+            .collect();
+        let leader = message.filter(is_from_leader).map(|it| it.from);
+        if is_own {
+            heard.add(urls, leader);
+        } else if heard.strangers.len() < MAX_CALLERS {
+            let known = heard.strangers.entry(urls).or_default();
+            *known = leader.or(*known);
         }
     }
 }

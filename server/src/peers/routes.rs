@@ -35,6 +35,8 @@ pub(crate) const VOUCH: &str = "/varve/vouch";
 pub(crate) const CLUSTER_ID: &str = "x-etcd-cluster-id";
 /// The sender's peer URLs, on every request of the Raft transport.
 pub(crate) const PEER_URLS: &str = "x-peerurls";
+/// The recipient's ID in a request for a Raft stream.
+pub(crate) const RAFT_TO: &str = "x-raft-to";
 /// Set on the 503 of a starting member that has never had any data.
 pub(crate) const NO_DATA: &str = "x-varve-no-data";
 /// Set on the 503 of a starting member that is examining its WAL: a [`Starting`] as JSON.

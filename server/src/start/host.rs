@@ -16,7 +16,7 @@ use crate::duties::fork_check::ForkCheck;
 use crate::member::copy;
 use crate::member::events::Ending;
 use crate::observe::metrics::Metrics;
-use crate::peers::callers::is_from_leader;
+use crate::peers::callers::{claims_founder, is_from_leader};
 use crate::seeded::RecoveryBug;
 
 /// Hands messages to the raft thread, and knows who was removed.
@@ -54,20 +54,22 @@ impl MemberHost {
         }
     }
 
+    /// The only voter is in every quorum, so any second leader proves a second cluster, which Raft notices only at some
+    /// indexes and terms. A member that merely replays an early membership does not lead.
+    fn leads_alone(&self) -> bool {
+        self.node.status().leader == self.local_id
+            && (self.cluster.read().voters()).all(|it| it.id == self.local_id)
+    }
+
     /// Whether `message` proves that a second cluster is serving.
     fn is_other_leader(&self, message: &Message) -> bool {
         if !is_from_leader(message) || RecoveryBug::OtherLeaderIgnored.is_enabled() {
             return false;
         }
-        // The only voter is in every quorum, so any second leader is proof, which Raft notices only at some indexes and
-        // terms. A member that merely replays an early membership does not lead.
-        let status = self.node.status();
-        let leads_alone = status.leader == self.local_id
-            && (self.cluster.read().voters()).all(|it| it.id == self.local_id);
         // The removals of a forced start may be about to end that leader's quorum.
-        let etcd_stops =
-            message.r#type() == MessageType::MsgHeartbeat && message.commit > status.commit;
-        leads_alone && (etcd_stops || !self.fork_check.is_forced())
+        let etcd_stops = message.r#type() == MessageType::MsgHeartbeat
+            && message.commit > self.node.status().commit;
+        self.leads_alone() && (etcd_stops || !self.fork_check.is_forced())
             || self.fork_check.is_lasting_leader(message.from)
     }
 }
@@ -95,6 +97,19 @@ impl PeerHost for MemberHost {
 
     fn is_removed(&self, id: u64) -> bool {
         self.cluster.read().is_removed(id)
+    }
+
+    /// A restore has changed the cluster ID, so the cluster that this member belonged to counts as another one.
+    fn watches_foreign(&self) -> bool {
+        self.fork_check.is_from_restore && !self.fork_check.is_forced() && self.leads_alone()
+    }
+
+    fn report_foreign(&self, cluster_id: u64, message: &Message) {
+        if claims_founder(self.local_id, cluster_id, Some(message.to))
+            && self.is_other_leader(message)
+        {
+            Ending::OtherLeader(message.from).report(&self.ending);
+        }
     }
 
     fn report_reached(&self, id: u64) {

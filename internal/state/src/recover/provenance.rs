@@ -53,6 +53,12 @@ impl Provenance {
         let found = Recovery::read(fs, dir).found()?.provenance;
         (found.cluster_id == cluster_id).then_some(found)
     }
+
+    /// Whether a restore, and not a recovery, created the cluster `cluster_id` in this directory.
+    pub fn is_restore(fs: &DynFs, dir: &DataDir, cluster_id: u64) -> bool {
+        let found = Recovery::read(fs, dir).found();
+        found.is_some_and(|it| it.is_restore && it.provenance.cluster_id == cluster_id)
+    }
 }
 
 impl Recovery {

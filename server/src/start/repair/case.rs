@@ -13,6 +13,7 @@ use varve_state::recover::Provenance;
 use varve_wal::outline::FIRST_TERM;
 
 use super::Repair;
+use crate::peers::callers::Callee;
 use crate::peers::routes::{Early, Starting};
 use crate::seeded::RecoveryBug;
 use crate::start::advice;
@@ -66,10 +67,10 @@ impl SourceFailure {
     }
 }
 
-/// A wait for requests from the cluster `cluster_id`.
+/// A wait for requests from the cluster of `callee`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Listening {
-    pub(super) cluster_id: u64,
+    pub(super) callee: Callee,
     pub(super) has_begun: bool,
     /// The time of the second round. The first one examines the files, and accepts no connections meanwhile.
     pub(super) since: Option<Duration>,

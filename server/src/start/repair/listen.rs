@@ -4,20 +4,25 @@
 //! would elect itself beside the real cluster. etcd campaigns after up to one election timeout, and stops if the leader
 //! reaches it before that. Listening comes before the files are opened, so that a refusal leaves them as they are.
 //!
+//! A restore changes the cluster ID, on either side, so an empty or restored member also recognizes its cluster by the
+//! member ID that it addresses. `varve recover` has asked the old members itself, and its result ignores them.
+//!
 //! The members that address an empty sole voter become its peers in the decision.
 //!
 //! While it runs, a sole voter stops at any message of another leader, before a comparison of histories can drop that
 //! message. A forced member does so only where etcd would, because its removals may end that leader's quorum. Any
-//! member stops once the other history has kept a leader for longer than one without a quorum could last.
+//! member stops once another history with its cluster ID has kept a leader for longer than one without a quorum could last.
 use std::time::Duration;
 
 use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::decision::Match;
 use varve_state::evidence::{Examination, Finding, Log, Restore};
+use varve_state::recover::Provenance;
 
 use super::Repair;
 use super::case::{Case, Listening};
 use super::survey::{Network, Response};
+use crate::peers::callers::{Callee, Heard};
 use crate::seeded::RecoveryBug;
 
 /// The election timeouts for which a restored member listens once it has heard from old members. They cover an election.
@@ -35,17 +40,22 @@ impl Repair<'_> {
 
     /// The ID of the cluster in which a start would make this member the only voter.
     pub(super) fn sole_voter_of(&self, found: &Examination) -> Option<u64> {
-        let config = self.config;
         if !found.local.has_no_data() {
             let is_sole = (found.members().voters()).all(|it| Some(it.id) == found.member_id());
             return found.cluster_id().filter(|_| is_sole);
         }
+        self.founder_id().map(|id| cluster_id([id]))
+    }
+
+    /// The ID with which the flags would start an empty member as the only voter.
+    fn founder_id(&self) -> Option<u64> {
+        let config = self.config;
         let members = config
             .initial_cluster
             .members(&config.initial_cluster_token);
         let may_start = config.initial_cluster_is_new || self.may_restore();
         match &members.ok()?[..] {
-            [own] if may_start && config.discovery.is_none() => Some(cluster_id([own.id])),
+            [own] if may_start && config.discovery.is_none() => Some(own.id),
             _ => None,
         }
     }
@@ -69,8 +79,16 @@ impl Repair<'_> {
             sole_voter_of.filter(|_| is_new && !is_forced)?
         };
         let is_exempt = self.config.is_temporary || RecoveryBug::SoleVoterStartsAtOnce.is_enabled();
+        let founder = if local.has_no_data() {
+            self.founder_id()
+        } else {
+            (found.member_id()).filter(|_| Provenance::is_restore(&self.fs, &self.dir, cluster_id))
+        };
         (!is_exempt).then_some(Listening {
-            cluster_id,
+            callee: Callee {
+                cluster_id,
+                founder,
+            },
             has_begun: false,
             since: None,
         })
@@ -81,7 +99,7 @@ impl Repair<'_> {
         let Some(listening) = &mut case.listening else {
             return false;
         };
-        let mut heard = network.listen(listening.cluster_id);
+        let mut heard = network.listen(listening.callee);
         if !std::mem::replace(&mut listening.has_begun, true) {
             return true;
         }
@@ -95,6 +113,10 @@ impl Repair<'_> {
         let timeout = self.config.election_timeout * if may_elect { ELECTION } else { 1 };
         if waited.saturating_sub(*listening.since.get_or_insert(waited)) < timeout {
             return true;
+        }
+        if let Some(founder) = listening.callee.founder {
+            recognize_strangers(&mut heard, founder, network);
+            has_leader = !heard.leaders.is_empty();
         }
         case.listening = None;
         // Its own cluster can have a leader that was added or restored since.
@@ -133,6 +155,20 @@ impl Repair<'_> {
         case.found.journal.token = Some(self.token_hash());
         if let Err(error) = self.save(&case.found.journal) {
             tracing::warn!(%error, "failed to record the members that have addressed this one");
+        }
+    }
+}
+
+/// Adds the callers whose cluster has given `founder` another ID at the same URLs.
+fn recognize_strangers(heard: &mut Heard, founder: u64, network: &dyn Network) {
+    let strangers = std::mem::take(&mut heard.strangers);
+    let urls: Vec<_> = strangers.keys().cloned().collect();
+    for ((urls, leader), response) in strangers.into_iter().zip(network.ask(&urls, 0)) {
+        if let Response::Running(peer) = response
+            && peer.listed.is_some()
+            && peer.history.is_some_and(|it| it.removed.contains(&founder))
+        {
+            heard.add(urls, leader);
         }
     }
 }

@@ -24,7 +24,7 @@ use super::execute::Recovered;
 use super::survey::{Network, Reached, Response, listed_at};
 use crate::config::Url;
 use crate::member::remote;
-use crate::peers::callers::{Callers, Heard};
+use crate::peers::callers::{Callee, Callers, Heard};
 use crate::peers::client::{PeerClient, PeerError, scan_allowance};
 use crate::peers::proof::Proof;
 use crate::peers::routes::{
@@ -273,9 +273,9 @@ impl Network for HttpNetwork<'_> {
         self.early.set(early);
     }
 
-    fn listen(&self, cluster_id: u64) -> Heard {
+    fn listen(&self, callee: Callee) -> Heard {
         self.is_listening.set(true);
-        self.callers.listen(cluster_id)
+        self.callers.listen(callee)
     }
 
     fn ask(&self, peers: &[Vec<String>], commit: u64) -> Vec<Response> {

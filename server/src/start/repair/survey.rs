@@ -11,7 +11,7 @@ use varve_wal::outline::FIRST_TERM;
 use super::Repair;
 use super::case::Case;
 use crate::member::replace::{is_replacement, placeholder};
-use crate::peers::callers::Heard;
+use crate::peers::callers::{Callee, Heard};
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
 use crate::seeded::RecoveryBug;
 
@@ -22,8 +22,8 @@ pub(crate) trait Network {
     /// Sets what this member tells its peers during the following calls.
     fn announce(&self, _early: Early) {}
 
-    /// The members of this cluster that have addressed this one since the first call.
-    fn listen(&self, _cluster_id: u64) -> Heard {
+    /// The members that have addressed this one since the first call.
+    fn listen(&self, _callee: Callee) -> Heard {
         Heard::default()
     }
 

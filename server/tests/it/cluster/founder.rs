@@ -36,13 +36,12 @@ fn lose_founder(group: &mut Group) {
     group.ctl_at_last(&[1], &["put", "account", "later"]);
 }
 
-fn restore_founder(group: &Group, backup: &Path) {
+fn restore_founder(group: &Group, backup: &Path, flags: &[&str]) {
     let args = [
         "snapshot",
         "restore",
         backup.to_str().unwrap(),
         "--initial-cluster-token=tkn",
-        "--bump-revision=0",
         "--name=m0",
         &format!("--initial-cluster={}", group.initial_cluster(&[0])),
         &format!(
@@ -50,7 +49,7 @@ fn restore_founder(group: &Group, backup: &Path) {
             group.seats[0].peer_url()
         ),
     ];
-    assert!(utl(&args, &group.seats[0].data_dir));
+    assert!(utl(&[&args[..], flags].concat(), &group.seats[0].data_dir));
 }
 
 fn start_founder(group: &mut Group, flags: &[&str]) {
@@ -91,6 +90,12 @@ fn doctor(group: &Group) -> String {
 fn an_empty_founder_remembers_its_cluster_and_rejoins_it() {
     const WARNING: &str = "flags name none of its peers";
     let mut group = cluster(1, &FLAGS);
+    // After a restore, the flags no longer reproduce the cluster ID.
+    let backup = save(&group);
+    wipe(&mut group, 0);
+    restore_founder(&group, &backup, &[]);
+    start_founder(&mut group, &[]);
+    group.wait_healthy(0);
     assert!(!doctor(&group).contains(WARNING));
     grow(&mut group, &binary());
     wait_logged(&group, 0, WARNING);
@@ -124,7 +129,7 @@ fn a_founder_hears_etcd() {
     lose_founder(&mut group);
     assert_refuses(&mut group, &[], HAS_OTHERS);
     wipe(&mut group, 0);
-    restore_founder(&group, &backup);
+    restore_founder(&group, &backup, &[]);
     assert_refuses(&mut group, &[FLAGS[0]], "is still running");
 }
 
@@ -134,7 +139,7 @@ fn a_restored_founder_serves_only_once_the_old_cluster_cannot() {
     grow(&mut group, &binary());
     let backup = save(&group);
     lose_founder(&mut group);
-    restore_founder(&group, &backup);
+    restore_founder(&group, &backup, &[]);
     assert_refuses(&mut group, &[], "is still running");
     assert_refuses(&mut group, &["--auto-rejoin"], "is still running");
     group.seats[1].kill();
@@ -149,10 +154,10 @@ fn a_founder_that_started_during_a_partition_stops_until_it_is_forced() {
     let mut group = cluster(1, &FLAGS);
     grow(&mut group, &binary());
     let backup = save(&group);
-    for is_restored in [false, true] {
+    for restore in [None, Some(&["--bump-revision=0"][..]), Some(&[])] {
         lose_founder(&mut group);
-        if is_restored {
-            restore_founder(&group, &backup);
+        if let Some(flags) = restore {
+            restore_founder(&group, &backup, flags);
         }
         signal_others(&group, Signal::STOP);
         start_founder(&mut group, &[]);
@@ -197,7 +202,7 @@ fn a_restored_founder_that_has_grown_again_stops_when_the_old_cluster_returns() 
         &group.seats[0].data_dir
     ));
     assert_refuses(&mut group, &[], HAS_OTHERS);
-    restore_founder(&group, &backup);
+    restore_founder(&group, &backup, &["--bump-revision=0"]);
     start_founder(&mut group, &[]);
     join(&mut group, 0);
     join(&mut group, 0);
@@ -340,7 +345,7 @@ fn a_member_warns_of_peers_that_its_directory_lacks() {
     let mut group = cluster(1, &FLAGS);
     let backup = save(&group);
     wipe(&mut group, 0);
-    restore_founder(&group, &backup);
+    restore_founder(&group, &backup, &[]);
     start_founder(
         &mut group,
         &["--initial-cluster=a=http://127.0.0.1:1,b=http://127.0.0.1:2"],
