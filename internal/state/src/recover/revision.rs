@@ -1,8 +1,8 @@
 //! The revision at which a cluster that is built from old data continues.
 //!
 //! Clients remember revisions that the data lacks, and lost disks and earlier recoveries leave no trace of those. The
-//! default is therefore a clock that counts units of 10 microseconds from 2026. No cluster sustains 100,000 revisions per second, so the clock
-//! stays ahead of every earlier cluster, and below [`REVISION_LIMIT`] until 2057.
+//! default is therefore a clock that counts units of 10 microseconds from 2026. No cluster sustains 100,000 revisions per
+//! second, so the clock stays ahead of every earlier cluster, and below [`REVISION_LIMIT`] until 2057.
 use std::num::NonZeroU64;
 use std::time::{Duration, SystemTime};
 
@@ -11,8 +11,11 @@ use varve_diagnosis::REVISION_LIMIT;
 /// 2026-01-01T00:00:00Z, in Unix time.
 const EPOCH: Duration = Duration::from_hours(490_896);
 const MICROS_PER_TICK: i64 = 10;
-/// Data that is ahead of the clock gets the clock plus a multiple of this, so that a later recovery is still higher.
-const OFFSET_STEP: i64 = REVISION_LIMIT / 10;
+/// Data that is ahead of the clock gets the clock plus a multiple of a step, so that a later recovery is still higher.
+/// Older backups lack that offset, so a lead of a few usual bumps gets a step that the clock makes up in three hours.
+const SMALL_STEP: i64 = 1_000_000_000;
+const MAX_SMALL_LEAD: i64 = 10 * SMALL_STEP;
+const LARGE_STEP: i64 = REVISION_LIMIT / 10;
 /// The new cluster needs room for its own revisions.
 const MAX_REVISION: i64 = i64::MAX / 2;
 
@@ -72,8 +75,11 @@ fn from_clock(highest: i64, now: SystemTime) -> Result<i64, String> {
         micros(SystemTime::UNIX_EPOCH + EPOCH).map(|micros| micros / MICROS_PER_TICK)
     };
     let clock = clock.ok_or_else(|| failure("this host's clock is before 2026"))?;
-    let steps = ((highest - clock).div_euclid(OFFSET_STEP) + 1).max(0);
-    let revision = clock.saturating_add(steps.saturating_mul(OFFSET_STEP));
+    let revision = match highest - clock {
+        ..0 => clock,
+        lead @ 0..=MAX_SMALL_LEAD => clock + (lead / SMALL_STEP + 1) * SMALL_STEP,
+        lead => clock.saturating_add((lead / LARGE_STEP + 1).saturating_mul(LARGE_STEP)),
+    };
     if revision >= REVISION_LIMIT && !is_past_limit {
         return Err(failure(
             "this host's clock gives one of over 14 digits, which Lua clients cannot send",

@@ -35,6 +35,14 @@ fn a_second_recovery_exceeds_the_first_also_for_data_that_is_ahead_of_the_clock(
 }
 
 #[test]
+fn the_clock_catches_up_with_a_recovery_after_the_usual_bump() {
+    let bumped = TICKS + 999_000_000;
+    let recovered = at(None, bumped, NOW).unwrap();
+    assert!(recovered > Some(bumped));
+    assert!(at(None, 7, NOW + 3 * 3600).unwrap() > recovered);
+}
+
+#[test]
 fn a_given_bump_ignores_the_clock() {
     assert_eq!(at(Some(5), 7, 0), Ok(Some(12)));
     assert_eq!(at(Some(0), 7, 0), Ok(None));
