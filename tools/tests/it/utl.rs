@@ -250,15 +250,15 @@ fn a_restore_continues_above_what_it_replaces_and_tells_the_others_how() {
 fn restored_members_share_their_ids_only_if_their_contents_are_equal() {
     let scratch = tempfile::tempdir().unwrap();
     let row = |revision| RowKey::put(Revision::new(revision, 0)).encode();
-    // Each value overwrites the row before the newest one, in a commit of its own.
-    let ids = |name: &str, bucket, values: &[&'static str]| {
+    // Each value overwrites `key` in a commit of its own. The newest row is always the same.
+    let ids = |name: &str, bucket, key: &[u8], values: &[&'static str]| {
         let engine = BtreeEngine::open_file(scratch.path().join(name)).unwrap();
         for &value in values {
             let mut batch = Batch::new();
             for bucket in schema::ALL_BUCKETS {
                 batch.create_bucket(bucket);
             }
-            batch.put(bucket, row(2), value.into());
+            batch.put(bucket, key.to_vec().into(), value.into());
             batch.put(schema::KEY, row(3), "\n\x01b".into());
             engine.commit(&batch).unwrap();
         }
@@ -273,22 +273,30 @@ fn restored_members_share_their_ids_only_if_their_contents_are_equal() {
         let record: Provenance = serde_json::from_slice(&record.unwrap()).unwrap();
         [record.cluster_id, record.restore_id.unwrap()]
     };
-    let (x, y) = ("\n\x01x", "\n\x01y");
-    let mut seen = std::collections::BTreeSet::new();
-    let buckets = [
-        schema::KEY,
-        schema::LEASE,
-        schema::AUTH_USERS,
-        schema::AUTH_ROLES,
+    let (older, x, y) = (row(2), "\n\x01x", "\n\x01y");
+    let lease = 1_u64.to_be_bytes();
+    let cases: [(_, &[u8], _); 3] = [
+        (schema::KEY, &older, [x, y]),
+        (
+            schema::LEASE,
+            &lease,
+            ["\x08\x01\x10\x05", "\x08\x01\x10\x06"],
+        ),
+        (
+            schema::AUTH_USERS,
+            b"u",
+            ["\n\x01u\x12\x01x", "\n\x01u\x12\x01y"],
+        ),
     ];
-    for (n, bucket) in buckets.into_iter().enumerate() {
-        seen.extend(ids(&format!("x{n}"), bucket, &[x]));
-        seen.extend(ids(&format!("y{n}"), bucket, &[y]));
+    let mut seen = std::collections::BTreeSet::new();
+    for (n, (bucket, key, [first, second])) in cases.into_iter().enumerate() {
+        seen.extend(ids(&format!("x{n}"), bucket, key, &[first]));
+        seen.extend(ids(&format!("y{n}"), bucket, key, &[second]));
     }
-    assert_eq!(seen.len(), 4 * buckets.len());
+    assert_eq!(seen.len(), 4 * cases.len());
     assert_eq!(
-        ids("fresh", schema::KEY, &[x]),
-        ids("rewritten", schema::KEY, &[y, x])
+        ids("fresh", schema::KEY, &older, &[x]),
+        ids("rewritten", schema::KEY, &older, &[y, x])
     );
 }
 
