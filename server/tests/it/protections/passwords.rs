@@ -170,6 +170,21 @@ fn assert_only_root_opens_v2(
         }
         assert_eq!(call(method, path, right, body).0, status, "{path}");
     }
+
+    // The guest role counts only once the operator has narrowed it.
+    let change_guest = |change: &str| {
+        let body = format!(r#"{{"role":"guest",{change}}}"#);
+        assert_eq!(call("PUT", "/v2/auth/roles/guest", right, &body).0, 200);
+    };
+    change_guest(r#""grant":{"kv":{"read":["/a"]}}"#);
+    let (status, text) = call("GET", "/v2/keys/a", None, "");
+    assert!(
+        status == 401 && text.contains("ETCD_ROOT_PASSWORD, the guest role"),
+        "{text}"
+    );
+    change_guest(r#""revoke":{"kv":{"read":["/*"],"write":["/*"]}}"#);
+    assert_eq!(call("GET", "/v2/keys/a", None, "").0, 200);
+    assert_eq!(call("PUT", "/v2/keys/a?value=2", None, "").0, 401);
 }
 
 #[test]

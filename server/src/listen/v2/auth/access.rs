@@ -4,7 +4,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::{Method, StatusCode, header};
 use varve_v2store::{Code, Error};
 
-use super::records::{GUEST, ROOT, User};
+use super::records::{ALL_KEYS, GUEST, ROOT, User};
 use super::users::Users;
 use crate::listen::v2::Asked;
 use crate::listen::v2::answer::Answer;
@@ -32,8 +32,11 @@ impl Users {
         let writes = ![Method::GET, Method::HEAD].contains(asked.method());
         let (name, roles, recursive) = match self.identify(asked).await {
             Ok(Some(user)) => (user.user, user.roles.unwrap_or_default(), recursive),
-            // etcd asks no more of a guest.
-            Ok(None) => (String::new(), vec![GUEST.to_owned()], false),
+            Ok(None) => {
+                self.check_guest()?;
+                // etcd asks no more of a guest.
+                (String::new(), vec![GUEST.to_owned()], false)
+            }
             Err(Stranger) => (String::new(), Vec::new(), recursive),
         };
         let mut roles = roles.iter().filter_map(|role| self.role(role).ok());
@@ -41,6 +44,21 @@ impl Users {
             return Ok(name);
         }
         Err(Answer::error(&Error::new(Code::Unauthorized, REFUSAL, 0)))
+    }
+
+    /// A member that requires authentication ignores etcd's default guest role, which opens all keys to strangers.
+    fn check_guest(&self) -> Result<(), Answer> {
+        if let Some(required) = &self.core.config().required_auth
+            && self.role(GUEST).is_ok_and(|guest| guest.has_all_keys())
+        {
+            let text = format!(
+                "{REFUSAL}: because of {}, the guest role grants nothing while it has its default permissions to read and write {ALL_KEYS}",
+                required.setting()
+            );
+            let error = Error::new(Code::Unauthorized, text.as_str(), 0);
+            return Err(Answer::error(&error));
+        }
+        Ok(())
     }
 
     /// Requires a user with the role `root`, and returns its name. The name is empty while authentication is disabled.

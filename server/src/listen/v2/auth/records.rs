@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 pub(super) const ROOT: &str = "root";
 /// The role of those who say no name.
 pub(super) const GUEST: &str = "guest";
+/// The pattern of a new guest role.
+pub(super) const ALL_KEYS: &str = "/*";
 
 /// A user, and what a request changes of one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,7 +81,7 @@ impl User {
 impl Role {
     /// A role with this name that may read and write everything.
     pub(super) fn of_all_keys(name: &str) -> Self {
-        let all = || Some(vec!["/*".to_owned()]);
+        let all = || Some(vec![ALL_KEYS.to_owned()]);
         Self {
             role: name.to_owned(),
             permissions: Permissions {
@@ -90,6 +92,14 @@ impl Role {
             },
             ..Self::default()
         }
+    }
+
+    /// Whether the role has the permissions of [`Self::of_all_keys`], whatever others it has.
+    pub(super) fn has_all_keys(&self) -> bool {
+        let Patterns { read, write } = &self.permissions.kv;
+        [read, write]
+            .into_iter()
+            .all(|patterns| patterns.iter().flatten().any(|it| it == ALL_KEYS))
     }
 
     pub(super) fn changes_permissions(&self) -> bool {

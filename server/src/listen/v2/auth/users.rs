@@ -16,7 +16,7 @@ use varve_v2store::{Code, Entry, Error, Event, Request};
 
 use super::error::AuthError;
 use super::merge;
-use super::records::{GUEST, Permissions, ROOT, Role, User};
+use super::records::{GUEST, ROOT, Role, User};
 use super::verified::Verified;
 use crate::member::core::Core;
 use crate::member::work::Work;
@@ -90,12 +90,7 @@ impl Users {
             return Err(AuthError::refused(StatusCode::CONFLICT, text));
         }
         if self.role_now(GUEST).await.is_err() {
-            let mut guest = Role::of_all_keys(GUEST);
-            // etcd's default would open all keys to strangers.
-            if self.core.config().required_auth.is_some() {
-                guest.permissions = Permissions::default();
-            }
-            self.create_role(guest).await?;
+            self.create_role(Role::of_all_keys(GUEST)).await?;
         }
         self.put("enabled", &true, true).await?;
         tracing::info!("enabled v2 authentication");
