@@ -27,10 +27,13 @@ static SORTED_WORDS: LazyLock<Vec<&str>> = LazyLock::new(|| {
 
 /// Beside an unknown word, a shorter word is more likely another unknown one than a typo.
 const MIN_LONE_LETTERS: usize = 6;
+/// A switch is likely enough to mean one of these short words.
+const SWITCHED: [&str; 6] = ["auth", "https", "mtls", "rbac", "ssl", "tls"];
+const MIN_SWITCHED_LETTERS: usize = 3;
 const MAX_LETTERS: usize = 64;
 
-/// The corrections of the whole name, and of each long word in it.
-pub(super) fn corrections(name: &str) -> Vec<Words> {
+/// The corrections of the whole name, and of each long word in it. `is_switch` adds those of short words.
+pub(super) fn corrections(name: &str, is_switch: bool) -> Vec<Words> {
     let whole = correct(&letters(name));
     if !whole.is_empty() {
         return whole.iter().map(|name| Words::of(name)).collect();
@@ -40,6 +43,12 @@ pub(super) fn corrections(name: &str) -> Vec<Words> {
     let mut corrections = Vec::new();
     for word in long {
         corrections.extend(correct(word).iter().map(|new| words.replace(word, new)));
+    }
+    let is_suspect =
+        |word: &&str| is_switch && word.len() >= MIN_SWITCHED_LETTERS && !is_exact(word);
+    for word in words.iter().filter(is_suspect) {
+        let close = SWITCHED.iter().filter(|new| typos(word, new).is_some());
+        corrections.extend(close.map(|new| words.replace(word, new)));
     }
     corrections
 }

@@ -188,7 +188,7 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     let side = side.max(words.side());
     let closest = names::closest(name, side).map(|setting| setting.name.as_str());
     let corrections = if letters(name).len() > MAX_VAGUE_LETTERS || is_switch_or_path(value) {
-        readings::corrections(name)
+        readings::corrections(name, is_yes(value) || is_off(value))
     } else {
         Vec::new()
     };
@@ -207,6 +207,9 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
     }
     if is_on(&words, value) && typos(&letters(name), "rootpassword").is_some() {
         implied.push(Protection::Passwords);
+    }
+    if rules_out_plaintext(&words, value) && !implied.contains(&Protection::Tls(side)) {
+        implied.push(Protection::Tls(side));
     }
     if matches!(value, "1.3" | "TLS1.3" | "TLSv1.3")
         && words.has("*tls* *ssl*")
@@ -252,11 +255,22 @@ fn of_words(words: &Words, side: Side, value: &str) -> Vec<Protection> {
     if !implied.is_empty() && !is_switch_or_path(value) && words.is_generic() {
         implied.clear();
     }
-    let is_switch = is_yes(value) || is_off(value) || value.eq_ignore_ascii_case("password");
+    let is_method = Words::of(value).has_only("basic password rbac");
+    let is_switch = is_yes(value) || is_off(value) || is_method;
     if is_switch && (words.has(AUTH) || words.has("password*")) && !words.has_caller() {
         implied.push(Protection::Passwords);
     }
     implied
+}
+
+/// Any other word in the name could make it the scheme of a download, or a switch for verifying certificates.
+fn rules_out_plaintext(words: &Words, value: &str) -> bool {
+    if is_off(value) {
+        return words.has_only("insecure");
+    }
+    value.eq_ignore_ascii_case("https")
+        && words.has("protocol scheme")
+        && words.has_only("client listen peer protocol scheme url")
 }
 
 fn is_on(words: &Words, value: &str) -> bool {

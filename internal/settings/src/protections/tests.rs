@@ -105,7 +105,9 @@ fn the_variables_of_other_programs_ask_for_nothing() {
         ETCD_USE_SSH=true ETCD_SSH_KEY=/x/id ETCD_SSD=true ETCD_HTTP=true ETCD_AUTO=true ETCD_TS=20260101 ETCD_TTL=30 \
         ETCD_USER=etcd ETCD_AUTH_USER=app ETCD_ROOT=/x ETCD_ROOT_PATH=/x ETCD_ADMIN_PORT=1 ETCD_LEADER=true ETCD_JSON=true \
         ETCD_NODE_AUTH=false ETCD_NOAUTH=true ETCD_ALLOW_ANONYMOUS=true ETCD_ANONYMOUS_STATS=false ETCD_CACHE=true \
-        ETCD_HOSTS=a,b ETCD_PEERS=a,b ETCD_VERSION=3.6 ETCD_ENABLED=true ETCDADM_CERT_DIR=/x VARVECTL_CERTS_DIR=/x";
+        ETCD_HOSTS=a,b ETCD_PEERS=a,b ETCD_VERSION=3.6 ETCD_ENABLED=true ETCD_NOTLS=true ETCD_NOSSL=true \
+        ETCD_GRPC_NOTLS=1 ETCD_SCHEME=http ETCD_DOWNLOAD_PROTOCOL=https ETCD_INSECURE=true ETCD_AUTH_MODE=none \
+        ETCD_API_TSL=false ETCD_LEASE_TTL=1 ETCD_MULTI_ZONE=false ETCD_GRPC_HTTP=true ETCDADM_CERT_DIR=/x VARVECTL_CERTS_DIR=/x";
     let flags = open_member();
     let all = [BITNAMI, KUBERNETES, KUBESPRAY, DEBIAN, SCRIPTS];
     let variables = all.iter().flat_map(|it| it.split(' '));
@@ -119,5 +121,15 @@ fn a_generic_word_counts_with_a_value_that_turns_something_on() {
     let flags = open_member();
     for value in ["true", "required", "/etc/a", "a.pem", "SSL"] {
         assert!(closes(&flags, "ETCD_SECURITY_MODE", value), "{value}");
+    }
+}
+
+#[test]
+fn a_value_can_show_what_a_vague_name_asks_for() {
+    const VARIABLES: &str = "ETCD_ENABLE_V3_AUHT=true ETCD_GRPC_TSL=true ETCD_API_TSL=true ETCD_AUTH_MODE=rbac \
+        ETCD_AUTH_TYPE=basic ETCD_SCHEME=https ETCD_PEER_PROTOCOL=https ETCD_INSECURE=false ETCD_NOTLS=false";
+    let flags = open_member();
+    for (name, value) in VARIABLES.split(' ').map(|it| it.split_once('=').unwrap()) {
+        assert!(closes(&flags, name, value), "{name}");
     }
 }

@@ -73,6 +73,12 @@ impl Words {
         patterns.any(|pattern| self.0.iter().any(|word| matches(pattern, word)))
     }
 
+    /// Whether each word is one of the space-separated `words`.
+    pub(super) fn has_only(&self, words: &str) -> bool {
+        self.iter()
+            .all(|word| words.split(' ').any(|it| it == word))
+    }
+
     pub(super) fn side(&self) -> Side {
         if self.has("*peer* raft") {
             Side::Peers
@@ -88,7 +94,8 @@ impl Words {
 
     /// Whether the name says that a true value turns something off.
     pub(super) fn is_negated(&self) -> bool {
-        self.has("disable* empty no none without") != self.has(ANONYMOUS)
+        self.has("disable* empty no nocert* nohttps nomtls none nossl notls without")
+            != self.has(ANONYMOUS)
     }
 
     /// The setting that these words describe, among those that always have a value and protect only through it.
