@@ -164,6 +164,17 @@ impl<'a> Survey<'a> {
         })
     }
 
+    /// The [`Provenance::restore_id`] of the member's own directory.
+    pub fn own_restore_id(&self) -> Option<u64> {
+        let cluster_id = self.sources[0].cluster_id?;
+        Provenance::read(&self.request.fs, &self.request.dir, cluster_id)?.restore_id
+    }
+
+    /// Whether the member's own directory has data of a cluster that has had a leader.
+    pub fn has_own_served(&self) -> bool {
+        !self.sources[0].is_empty() && self.sources[0].unserved.is_none()
+    }
+
     /// The engine of the member's own data, including any that `--follow` has moved aside.
     pub fn own_engine(&self) -> Option<EngineKind> {
         let mut own = self.sources.iter().filter(|it| it.is_own);

@@ -4,6 +4,7 @@ use std::fmt;
 
 use varve_raftnode::membership::Cluster;
 use varve_state::recover::{Chosen, Provenance, Survey};
+use varve_wal::outline::FIRST_TERM;
 
 use super::voters::Voters;
 use super::{Args, Failure};
@@ -51,6 +52,8 @@ pub(super) enum State {
     Empty,
     /// It belongs to a restored cluster in which this member has never run.
     Recovered(Restored),
+    /// It has an unserved result of the restore since which this member has served, so it has only their source's data.
+    Outranked,
     /// It runs or is starting, and has data.
     Old(Old),
 }
@@ -60,7 +63,17 @@ pub(super) enum State {
 pub(super) struct Restored {
     pub(super) cluster_id: u64,
     revision: Option<i64>,
+    has_served: bool,
+    has_quorum: bool,
     pub(super) provenance: Option<Provenance>,
+}
+
+impl Restored {
+    /// Its provenance, if it is a result of the restore that created this member.
+    fn of_own_restore(&self, survey: &Survey<'_>) -> Option<Provenance> {
+        let own = survey.own_restore_id()?;
+        self.provenance.filter(|it| it.restore_id == Some(own))
+    }
 }
 
 #[derive(Debug, Default)]
@@ -163,7 +176,7 @@ impl Peers {
                     .trim_start()
                     .to_owned(),
                 urls: urls.clone(),
-                state: State::of(response, running, chosen),
+                state: State::of(response, running, chosen).ranked(survey),
             });
         let mut others: Vec<_> = peers.collect();
         let own = others.remove(0).state;
@@ -231,6 +244,19 @@ impl Peers {
             _ => None,
         });
         if let Some((name, restored)) = recovered {
+            let lacks_quorum = restored.has_served && !restored.has_quorum;
+            if let Some(theirs) = restored.of_own_restore(survey)
+                && lacks_quorum
+                && !survey.has_own_served()
+                && own.cluster_id != Some(restored.cluster_id)
+            {
+                // An empty member could not give it a quorum.
+                return Verdict::Stop(format!(
+                    "{name} has served since a restore of the same data, but has no quorum now. To join it, restore this member \
+                     again with --bump-revision={} added, and start it. To go without its writes, stop it first",
+                    theirs.revision - theirs.source_revision
+                ));
+            }
             return if follows {
                 self.follow(survey, name, restored.cluster_id, Some(restored))
             } else {
@@ -268,6 +294,18 @@ impl Peers {
         {
             return Verdict::Stop(format!(
                 "{} is starting. Run this command again in a moment, or stop that member",
+                peer.name
+            ));
+        }
+        let outranked = self
+            .others
+            .iter()
+            .find(|peer| matches!(peer.state, State::Outranked));
+        if let Some(peer) = outranked.filter(|_| follows) {
+            return Verdict::Stop(format!(
+                "{} was restored from the same data as this member, but has never served, so joining it would lose this \
+                 member's writes. Start this member as usual, or run `varve recover` without --follow. To discard the writes, \
+                 restore this member again",
                 peer.name
             ));
         }
@@ -402,6 +440,8 @@ impl State {
                 Self::Recovered(Restored {
                     cluster_id: starting.cluster_id,
                     revision: starting.provenance.map(|it| it.revision),
+                    has_served: false,
+                    has_quorum: false,
                     provenance: starting.provenance,
                 })
             }
@@ -427,6 +467,8 @@ impl State {
             .map(|it| Restored {
                 cluster_id,
                 revision: Some(it.revision),
+                has_served: it.last_term != FIRST_TERM,
+                has_quorum: it.is_current,
                 provenance: it.provenance,
             });
         match (history, restored) {
@@ -450,13 +492,30 @@ impl State {
         }
     }
 
+    /// A result that has served outranks any unserved one of the same restore, whatever their revisions.
+    fn ranked(self, survey: &Survey<'_>) -> Self {
+        match self {
+            Self::Recovered(it)
+                if !it.has_served
+                    && survey.has_own_served()
+                    && it.of_own_restore(survey).is_some() =>
+            {
+                Self::Outranked
+            }
+            other => other,
+        }
+    }
+
     pub(super) fn has_data(&self) -> bool {
-        matches!(self, Self::Starting | Self::Old(_) | Self::Recovered(_))
+        matches!(
+            self,
+            Self::Starting | Self::Outranked | Self::Old(_) | Self::Recovered(_)
+        )
     }
 
     /// Whether a plan there could find later data. Only the position of a running member's log rules that out.
     pub(super) fn is_uncompared(&self) -> bool {
-        !matches!(self, Self::Old(Old { end: (_, 1..), .. }))
+        !matches!(self, Self::Outranked | Self::Old(Old { end: (_, 1..), .. }))
     }
 
     fn restored(&self) -> Option<Restored> {
@@ -473,6 +532,9 @@ impl fmt::Display for State {
         match self {
             Self::NotExamined(error) => write!(f, "not examined: {error}"),
             Self::Starting => f.write_str("starting"),
+            Self::Outranked => {
+                f.write_str("running, restored from the same data, but has never served")
+            }
             Self::Empty => f.write_str("running, waiting for a cluster"),
             Self::Recovered(Restored { cluster_id, .. }) => {
                 write!(f, "running, recovered as cluster {cluster_id:x}")

@@ -21,7 +21,7 @@ use varve_state::recover::Provenance;
 use varve_vfs::DynFs;
 use varve_wal::outline::FIRST_TERM;
 
-use self::choice::{Outcome, choose};
+use self::choice::{Outcome, Peer, Stage, choose};
 use self::peers::Own;
 use super::Repair;
 use super::case::Case;
@@ -38,6 +38,12 @@ struct Unserved {
     own: Own,
     others: Vec<Member>,
     has_voted: bool,
+}
+
+/// What only the operator can resolve.
+struct Obstacle {
+    reason: String,
+    advice: String,
 }
 
 impl Unserved {
@@ -59,24 +65,47 @@ impl Unserved {
         })
     }
 
-    /// Returns the result to adopt, and why any peers cannot form a cluster with this member.
-    async fn ask(&self, client: &PeerClient) -> (Option<Outcome>, Vec<String>) {
+    /// Returns the result to adopt, and what keeps this member from forming a cluster with its peers.
+    async fn ask(&self, client: &PeerClient) -> (Option<Outcome>, Option<Obstacle>) {
         let (peers, refusals) = self.own.ask(client, &self.others).await;
-        (choose(self.own.outcome(), self.has_voted, &peers), refusals)
+        let obstacle = self.served_peer(&peers).or_else(|| self.refusal(&refusals));
+        (choose(self.own.outcome(), self.has_voted, &peers), obstacle)
     }
 
-    fn log_refusals(&self, refusals: &[String]) {
+    fn served_peer(&self, peers: &[Peer]) -> Option<Obstacle> {
+        let (member, outcome) =
+            self.others
+                .iter()
+                .zip(peers)
+                .find_map(|(member, peer)| match peer {
+                    Peer::Other(outcome, Stage::Served | Stage::Leaderless) => {
+                        Some((member, *outcome))
+                    }
+                    _ => None,
+                })?;
+        Some(Obstacle {
+            reason: format!(
+                "{}: it has served since a restore of the same data, so it may have later writes, but it has no quorum now",
+                member.peer_urls.join(",")
+            ),
+            advice: format!(
+                "to keep those writes, start the members that served with that peer, or join it: stop each member that has \
+                 never served with it, and restore that member again with --bump-revision={} added. To discard them, stop that \
+                 peer, and restore it again too",
+                self.own.bump(outcome)
+            ),
+        })
+    }
+
+    fn refusal(&self, refusals: &[String]) -> Option<Obstacle> {
         let advice = format!(
             "stop any member that was not restored. Restore all members with varveutl, from the same data and with the same \
              --initial-cluster and --initial-cluster-token. If one of them will run etcd, pass --bump-revision={} to every \
              restore. To join members that etcdutl restored without a bump, restore this one with --bump-revision=0",
-            self.own.bump()
+            self.own.bump(self.own.outcome())
         );
-        tracing::error!(
-            reason = refusals.join("; "),
-            advice,
-            "this restored member cannot form a cluster with some of its peers"
-        );
+        let reason = refusals.join("; ");
+        (!refusals.is_empty()).then_some(Obstacle { reason, advice })
     }
 }
 
@@ -127,13 +156,19 @@ pub(crate) async fn watch(core: &Core) {
             let Some(member) = Unserved::new((fs, &dir), core.config(), &scan, &members) else {
                 break;
             };
-            let (outcome, refusals) = member.ask(core.peer_client()).await;
+            let (outcome, obstacle) = member.ask(core.peer_client()).await;
             if outcome.is_some() {
                 return;
             }
-            if !refusals.is_empty() && Instant::now() >= next_log {
+            if let Some(Obstacle { reason, advice }) =
+                obstacle.filter(|_| Instant::now() >= next_log)
+            {
                 next_log = Instant::now() + LOG_INTERVAL;
-                member.log_refusals(&refusals);
+                tracing::error!(
+                    reason,
+                    advice,
+                    "this restored member cannot form a cluster with some of its peers"
+                );
             }
         }
     }

@@ -17,6 +17,7 @@ use varve_raftnode::membership::Member;
 use varve_state::StartAdvice as _;
 use varve_state::evidence::{Examination, Objection, StoredState};
 use varve_state::layout::unusable;
+use varve_state::recover::Provenance;
 use varve_state::side_file::SideFile;
 
 pub(crate) use self::quorum::Asker;
@@ -58,12 +59,14 @@ impl Repair<'_> {
             .cloned()
             .chain(self.peers_of(&found))
             .collect::<Vec<_>>();
-        let mut responses = Responses::collect(network, cluster_id, peers.clone());
+        let restore_id =
+            Provenance::read(&self.fs, &self.dir, cluster_id).and_then(|it| it.restore_id);
+        let mut responses = Responses::collect(network, (cluster_id, restore_id), peers.clone());
         let is_undecided = responses.quorum_without(id, asker).is_none()
             && responses.starting(network, &others).is_none();
         if asker == Asker::Member && is_undecided && responses.has_running() {
             network.pause(REMOVAL_TIME);
-            responses = Responses::collect(network, cluster_id, peers);
+            responses = Responses::collect(network, (cluster_id, restore_id), peers);
         }
         // A member that knows of its removal has left in order, so forcing it is deliberate.
         let is_exempt = members.is_removed(id) || RecoveryBug::ForceBesideRemover.is_enabled();

@@ -83,7 +83,7 @@ fn plan(group: &Group, seat: usize, args: &[&str], code: i32) -> String {
 }
 
 #[track_caller]
-fn refuses(group: &Group, seat: usize, args: &[&str], cause: &str) -> String {
+pub(super) fn refuses(group: &Group, seat: usize, args: &[&str], cause: &str) -> String {
     let text = plan(group, seat, args, 1);
     assert!(
         text.contains(cause) && !text.contains("Next command"),

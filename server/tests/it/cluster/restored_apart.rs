@@ -6,6 +6,7 @@ use varve_archive::{Archive, Repository};
 
 use super::group::{Group, field, wait_for};
 use super::operator::{save, value, wait_logged, wipe};
+use super::recover::refuses;
 use super::repair::{VALUE, cluster, utl};
 use super::tls::certificates;
 use crate::harness::{binary, require_varve};
@@ -75,6 +76,42 @@ fn members_that_start_one_by_one_form_one_cluster() {
         assert_eq!(value(&group, seat, "lost"), "");
     }
     group.equal_hashes();
+}
+
+#[test]
+fn a_late_member_never_displaces_the_result_that_has_served() {
+    let mut group = cluster(3, &[]);
+    let backup = save(&group);
+    for seat in ALL {
+        restore_snapshot(&mut group, seat, &backup, &[]);
+    }
+    for seat in 0..2 {
+        group.start(seat, &ALL, "new");
+    }
+    put(&group, 1, "acknowledged");
+
+    group.seats[2].flags = vec!["--force-new-cluster".to_owned()];
+    group.start(2, &ALL, "new");
+    wait_logged(&group, 2, "are running with a quorum");
+    assert!(!group.seats[2].wait_end().success());
+    group.seats[2].flags.clear();
+
+    group.seats[0].kill();
+    refuses(&group, 2, &["--follow"], "again with --bump-revision=");
+    group.start(2, &ALL, "new");
+    wait_logged(&group, 2, "To discard them");
+    let log = group.seats[2].output();
+    let mut words = log.split_whitespace();
+    let flag = words.find(|it| it.starts_with("--bump-revision=")).unwrap();
+
+    group.seats[1].stop();
+    refuses(&group, 1, &["--follow"], "joining it would lose");
+
+    restore_snapshot(&mut group, 2, &backup, &[flag]);
+    for seat in 1..3 {
+        group.start(seat, &ALL, "new");
+    }
+    assert_eq!(value(&group, 2, "acknowledged"), "x");
 }
 
 #[test]

@@ -7,6 +7,8 @@
 //! 2. **At most one result ever has a leader.** An election leaves a quorum that has voted. Such a member leaves only if
 //!    so many peers have a higher revision that its own result cannot have had that quorum.
 //! 3. **If all members can reach each other, some result gets a quorum**, and the others then follow its leader.
+//! 4. **A member never moves to an unserved result while a peer has served.** That peer may have acknowledged writes, or
+//!    be a leftover. If its revision is lower, only the operator can tell, so the member waits.
 //!
 //! `tests` checks them in every state of up to five members.
 use varve_state::evidence::Adoption;
@@ -36,17 +38,19 @@ pub(super) enum Peer {
     Absent,
     /// It has this member's cluster ID.
     Same,
-    /// It has another result of this member's restore, and does not list this member as started.
+    /// It has another result of this member's restore.
     Other(Outcome, Stage),
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Stage {
     /// It has no entry from a leader.
     Unserved,
-    /// It has such entries, but no quorum now.
+    /// It has such entries and no quorum now, and may have seen this member start.
+    Served,
+    /// It has such entries and no quorum now, and has never seen this member start.
     Leaderless,
-    /// A quorum has just confirmed its member list.
+    /// A quorum has just confirmed that it has never seen this member start.
     Serving,
 }
 
@@ -58,12 +62,13 @@ pub(super) fn choose(own: Outcome, has_voted: bool, peers: &[Peer]) -> Option<Ou
             _ => None,
         })
     };
-    let is_serving = |stage: Stage| {
-        stage == Stage::Serving
-            || stage == Stage::Leaderless && RecoveryBug::LeftoverAdopted.is_enabled()
-    };
-    if let Some((serving, _)) = others().find(|(_, stage)| is_serving(*stage)) {
+    if let Some((serving, _)) = others().find(|(_, stage)| *stage == Stage::Serving) {
         return Some(serving);
+    }
+    let served = others().filter(|(_, stage)| *stage != Stage::Unserved);
+    if let Some((latest, stage)) = served.max() {
+        let is_later = latest > own || RecoveryBug::LeftoverAdopted.is_enabled();
+        return (stage == Stage::Leaderless && is_later).then_some(latest);
     }
     let voters = peers.len() + 1;
     let quorum = voters / 2 + 1;
@@ -74,8 +79,7 @@ pub(super) fn choose(own: Outcome, has_voted: bool, peers: &[Peer]) -> Option<Ou
     if has_voted && voters - later().count() >= quorum {
         return None;
     }
-    let unserved = later().filter(|(_, stage)| *stage == Stage::Unserved);
-    unserved.map(|(outcome, _)| outcome).max()
+    later().map(|(outcome, _)| outcome).max()
 }
 
 #[cfg(test)]

@@ -41,9 +41,9 @@ impl Own {
         outcome(self.provenance)
     }
 
-    /// The `--bump-revision` that reproduces this member's result.
-    pub(super) fn bump(&self) -> i64 {
-        self.provenance.revision - self.provenance.source_revision
+    /// The `--bump-revision` that reproduces a result of this member's restore.
+    pub(super) fn bump(&self, outcome: Outcome) -> i64 {
+        outcome.revision - self.provenance.source_revision
     }
 
     /// Without a bump, a result keeps its history, and so differs from the others in more than its revision.
@@ -86,7 +86,8 @@ impl Own {
                     Ok(Peer::Same)
                 } else {
                     let outcome = self.compare(starting.provenance);
-                    outcome.map(|it| Peer::Other(it, self.stage(starting.last_index)))
+                    let stage = self.stage(starting.last_index, Stage::Served);
+                    outcome.map(|it| Peer::Other(it, stage))
                 });
             }
             Some(_) => return Ok(Ok(Peer::Absent)),
@@ -106,22 +107,32 @@ impl Own {
 
     fn relate(&self, history: &History) -> Relation {
         let outcome = self.compare(history.provenance)?;
+        let is_awaited = |member: &Member| !member.is_learner && member.client_urls.is_empty();
         let cause = match history.members.iter().find(|member| member.id == self.id) {
             None => "its cluster has removed this member",
             Some(own) if !own.client_urls.is_empty() => {
+                // This member must not give a quorum to one that waits for this peer.
+                if !history.is_current && history.members.iter().any(is_awaited) {
+                    return Ok(Peer::Other(outcome, Stage::Served));
+                }
                 "it is from another restore of this data, in whose cluster this member has already run"
             }
             Some(_) if history.is_current => return Ok(Peer::Other(outcome, Stage::Serving)),
-            Some(_) => return Ok(Peer::Other(outcome, self.stage(history.last_index))),
+            Some(_) => {
+                return Ok(Peer::Other(
+                    outcome,
+                    self.stage(history.last_index, Stage::Leaderless),
+                ));
+            }
         };
         Err(cause.to_owned())
     }
 
-    fn stage(&self, last_index: u64) -> Stage {
+    fn stage(&self, last_index: u64, if_served: Stage) -> Stage {
         if last_index == self.last_index {
             Stage::Unserved
         } else {
-            Stage::Leaderless
+            if_served
         }
     }
 

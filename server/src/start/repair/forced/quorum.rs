@@ -2,6 +2,7 @@
 use std::collections::BTreeSet;
 
 use varve_raftnode::membership::Member;
+use varve_state::recover::Provenance;
 
 use crate::peers::routes::Early;
 use crate::start::repair::survey::{Network, Reached, Response};
@@ -18,15 +19,21 @@ pub(crate) enum Asker {
 /// The responses of a cluster's members, each with the URLs that were asked.
 pub(super) struct Responses {
     cluster_id: u64,
+    restore_id: Option<u64>,
     /// `None` for a peer that accepts connections, but has not responded.
     all: Vec<(Vec<String>, Option<Response>)>,
 }
 
 impl Responses {
     /// Asks `peers`, and then the other members that those list.
-    pub(super) fn collect(network: &dyn Network, cluster_id: u64, peers: Vec<Vec<String>>) -> Self {
+    pub(super) fn collect(
+        network: &dyn Network,
+        (cluster_id, restore_id): (u64, Option<u64>),
+        peers: Vec<Vec<String>>,
+    ) -> Self {
         let mut responses = Self {
             cluster_id,
+            restore_id,
             all: Vec::new(),
         };
         responses.ask(network, peers);
@@ -105,11 +112,19 @@ impl Responses {
         response.as_ref()
     }
 
+    /// Members that were restored separately are one cluster, even before they have agreed on its ID.
+    fn is_own_cluster(&self, cluster_id: u64, provenance: Option<Provenance>) -> bool {
+        let restore_id = provenance.and_then(|it| it.restore_id);
+        cluster_id == self.cluster_id || restore_id.is_some() && restore_id == self.restore_id
+    }
+
     fn as_running<'a>(&self, response: &'a Response) -> Option<&'a Reached> {
-        match response {
-            Response::Running(peer) if peer.cluster_id == self.cluster_id => Some(peer),
-            _ => None,
-        }
+        let Response::Running(peer) = response else {
+            return None;
+        };
+        let provenance = peer.history.as_ref().and_then(|it| it.provenance);
+        self.is_own_cluster(peer.cluster_id, provenance)
+            .then_some(peer)
     }
 
     fn running(&self) -> impl Iterator<Item = &Reached> {
@@ -122,7 +137,9 @@ impl Responses {
     fn has_log(&self, member: &Member) -> bool {
         self.at(&member.peer_urls)
             .is_some_and(|response| match response {
-                Response::Early(Early::HasLog(starting)) => starting.cluster_id == self.cluster_id,
+                Response::Early(Early::HasLog(starting)) => {
+                    self.is_own_cluster(starting.cluster_id, starting.provenance)
+                }
                 other => self.as_running(other).is_some(),
             })
     }

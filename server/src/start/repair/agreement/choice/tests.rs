@@ -19,10 +19,15 @@ fn product<T: Copy>(choices: impl Iterator<Item = Vec<T>>) -> Vec<Vec<T>> {
 }
 
 #[test]
-fn a_member_follows_a_quorum_and_otherwise_only_a_later_unserved_result() {
+fn a_member_follows_a_quorum_or_a_later_result_and_never_passes_over_one_that_has_served() {
     let own = outcome(1);
     let mut kinds = vec![Peer::Absent, Peer::Same];
-    for stage in [Stage::Unserved, Stage::Leaderless, Stage::Serving] {
+    for stage in [
+        Stage::Unserved,
+        Stage::Served,
+        Stage::Leaderless,
+        Stage::Serving,
+    ] {
         kinds.extend([0, 2].map(|number| Peer::Other(outcome(number), stage)));
     }
     let views = (1..5).flat_map(|peers| product(std::iter::repeat_n(kinds.clone(), peers)));
@@ -30,10 +35,15 @@ fn a_member_follows_a_quorum_and_otherwise_only_a_later_unserved_result() {
         for has_voted in [false, true] {
             let has = |outcome, stage| peers.contains(&Peer::Other(outcome, stage));
             let has_quorum = [0, 2].iter().any(|it| has(outcome(*it), Stage::Serving));
+            let has_served =
+                |it| has(outcome(it), Stage::Served) || has(outcome(it), Stage::Leaderless);
             let is_right = match choose(own, has_voted, &peers) {
                 Some(chosen) if has_quorum => has(chosen, Stage::Serving),
+                Some(chosen) if has_served(0) || has_served(2) => {
+                    chosen > own && has(chosen, Stage::Leaderless)
+                }
                 Some(chosen) => chosen > own && has(chosen, Stage::Unserved),
-                None => !has_quorum,
+                None => !has_quorum && !has(outcome(2), Stage::Leaderless),
             };
             assert!(is_right, "{peers:?}, voted: {has_voted}");
         }
