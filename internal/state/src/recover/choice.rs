@@ -13,7 +13,7 @@ pub(super) struct Facts {
     pub(super) end: (u64, u64),
     /// The bounds of its last revision there. The lower one is 0 if it is unknown.
     pub(super) revisions: (i64, i64),
-    /// False for a WAL that continues no database. It can only show a fork.
+    /// False for a WAL that continues no database. It can only show a fork, or entries that the winner lacks.
     pub(super) is_usable: bool,
     /// Whether a later restore has replaced the cluster of its own log.
     pub(super) is_superseded: bool,
@@ -80,7 +80,7 @@ pub(super) fn choose(
         let is_conflict = if it.is_usable {
             relation != Relation::Includes
         } else {
-            relation == Relation::Differs && !is_deliberate
+            matches!(relation, Relation::Behind | Relation::Differs) && !is_deliberate
         };
         if is_conflict {
             return Err(Stop::Conflict(best, other, relation));
@@ -148,7 +148,8 @@ mod tests {
                 assert!(!is_equal || best < at, "{}", case());
             } else {
                 assert!(
-                    is_deliberate || relations[at] != Relation::Differs,
+                    is_deliberate
+                        || matches!(relations[at], Relation::Includes | Relation::Unknown),
                     "{}",
                     case()
                 );

@@ -14,19 +14,35 @@ impl Survey<'_> {
         let relation = |a: usize, b: usize| candidates[a].relation(&candidates[b], sources);
         let chosen = choice::choose(&facts, relation, self.is_deliberate());
         let candidate = &candidates[chosen.map_err(|stop| self.explain(stop))?];
-        let mut named = self.stray_wals().filter(|_| !self.request.only.is_empty());
-        match named.find(|it| it.log_end > candidate.log_end) {
-            Some(wal) => Err(format!(
-                "nothing proves that {} continues {}. To go without that WAL, {}",
-                wal.describe(sources),
-                candidate.describe(sources),
-                self.advice(candidate.sources())
-            )),
+        let mut named = candidates.iter().filter(|_| !self.request.only.is_empty());
+        match named.find(|it| self.is_left_out(it, candidate)) {
+            Some(wal) => Err(self.explain_left_out(wal, candidate)),
             None => Ok(Chosen {
                 survey: self,
                 candidate,
             }),
         }
+    }
+
+    /// Whether `wal` is an unusable WAL beyond `chosen`, which the operator has named although `chosen` does not need its source.
+    fn is_left_out(&self, wal: &Candidate, chosen: &Candidate) -> bool {
+        if wal.method != Method::Unusable || chosen.sources().any(|at| at == wal.base) {
+            false
+        } else if self.sources[wal.base].is_wal_dir {
+            wal.log_end > chosen.log_end
+        } else {
+            !self.request.is_rewind() && chosen.relation(wal, &self.sources) == Relation::Behind
+        }
+    }
+
+    fn explain_left_out(&self, wal: &Candidate, chosen: &Candidate) -> String {
+        format!(
+            "nothing proves that {} continues {}. If it does, and has no gap, `varveutl restore --snapshot` applies it with \
+             --allow-unproven, and --skip-hash-check for a data directory. To go without that WAL, {}",
+            wal.describe(&self.sources),
+            chosen.describe(&self.sources),
+            self.advice(chosen.sources())
+        )
     }
 
     /// Fails if the candidates may not cover all the data that the operator expects to be compared.
@@ -121,6 +137,11 @@ impl Survey<'_> {
                 self.candidates[at].doubt.as_deref().unwrap_or_default(),
                 advice(at)
             ),
+            Stop::Conflict(best, other, Relation::Behind)
+                if self.candidates[other].method == Method::Unusable =>
+            {
+                self.explain_left_out(&self.candidates[other], &self.candidates[best])
+            }
             // A database of etcd 3.4 has no term, so it ranks last although it may be ahead.
             Stop::Conflict(best, other, Relation::Behind)
                 if self.candidates[other].log_end.0 == 0 =>

@@ -29,7 +29,8 @@ pub enum Error {
 impl Error {
     /// For a snapshot that does not fit the WAL. A restore resets the Raft index, and only the operator knows its bump.
     pub const IF_RESTORED: &str = "If the member was restored from this snapshot, repeat that restore \
-        into a new directory, with the same flags and the --bump-revision that it printed, and pass that directory instead";
+        into a new directory, with the same flags and the --bump-revision that it printed, and pass that directory instead. \
+        `varveutl restore` then needs --skip-hash-check and --allow-unproven";
 }
 
 impl From<varve_backend::Error> for Error {

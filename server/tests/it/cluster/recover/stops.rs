@@ -42,6 +42,38 @@ fn a_fork_or_an_unreadable_source_is_left_to_the_operator() {
 }
 
 #[test]
+fn committed_entries_that_continue_no_source_are_left_to_the_operator() {
+    let mut group = cluster(1, false, &[]);
+    let (backup, own) = (save(&group), group.seats[0].data_dir.clone());
+    group.seats[0].stop();
+    crate::cluster::operator::restore(&mut group, 0, &backup);
+    copy_dir(&own, &group.dir.path().join("again"));
+    group.restart(0);
+    group.ctl(&[0], &["put", "later", "x"]);
+    group.seats[0].stop();
+    std::fs::remove_file(snap(&group).join("db")).unwrap();
+
+    let cause = "To go without that WAL";
+    refuses(&group, 0, &["again"], cause);
+    refuses(&group, 0, &["--use=again", "--use", text(&own)], cause);
+    let planned = plan(&group, 0, &["--use=again"], 0);
+    assert!(planned.contains("may have writes"), "{planned}");
+}
+
+#[test]
+fn a_directory_flag_that_the_configuration_file_overrides_is_rejected() {
+    require_varve();
+    let dir = crate::harness::scratch();
+    std::fs::write(dir.path().join("a.yml"), "data-dir: a.etcd\n").unwrap();
+    for flag in ["--data-dir", "--wal-dir"] {
+        let mut command = Command::new(binary().path);
+        let args = ["recover", "--config-file=a.yml", flag, "new"];
+        let refusal = finish(command.current_dir(dir.path()).args(args), 1);
+        assert!(refusal.contains(&format!("overrides {flag}")), "{refusal}");
+    }
+}
+
+#[test]
 fn each_offer_is_complete_and_the_plan_warns_of_what_it_skips() {
     let dir = crate::harness::scratch();
     let wal = dir.path().join("wal");
