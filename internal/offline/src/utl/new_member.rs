@@ -18,8 +18,8 @@ use varve_vfs::owner;
 use crate::console::Console;
 
 /// A restore cannot know the flags that it was not given.
-const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive (with a new URL, \
-    unless the data came from that archive), and start it with: varve";
+const START: &str = "keep the member's other flags, such as those for listening, TLS and --archive (which can need a new URL \
+    after a new token or an explicit --bump-revision), and start it with: varve";
 
 #[derive(Args, Debug)]
 pub(super) struct NewMember {
