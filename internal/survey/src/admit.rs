@@ -18,6 +18,7 @@ pub(crate) const TIMED_OUT: &str =
 pub(crate) const ONLY_LOOPBACK: &str = "it advertises only loopback URLs, which may lead to another cluster from here; add it to --endpoints";
 const UNIDENTIFIED: &str = "the server at its client URL does not identify itself; if it is this member, add the URL to --endpoints";
 pub(crate) const BESIDE_TWIN: &str = "another member's URL leads to a different cluster with the same IDs, so its URL may too; add it to --endpoints";
+pub(crate) const OUT_OF_STEP: &str = "its commit index does not match the endpoint's, so it may be in a different cluster with the same IDs; add it to --endpoints";
 
 /// The outcome of an anonymous probe of a URL.
 #[derive(Debug)]
@@ -32,7 +33,7 @@ impl Survey<'_> {
     /// Decides whether `url` may receive credentials. Every request with credentials to an advertised URL must follow this.
     ///
     /// The user's endpoints always may. Another URL may if its server identifies itself as one of the roster's members,
-    /// unless it is a loopback URL of a host that is behind a tunnel, or the cluster has a twin.
+    /// unless it is a loopback URL of a host that is behind a tunnel, or the cluster has or may have a twin.
     pub async fn admit(&self, url: &str, roster: &Roster) -> Admission {
         if self.is_endpoint(url) {
             return Admission {
@@ -45,6 +46,11 @@ impl Survey<'_> {
             admission.verdict = Err(Failure::new(Cause::OutOfReach, ONLY_LOOPBACK));
         } else if admission.verdict.is_ok() && roster.has_twin {
             admission.verdict = Err(Failure::new(Cause::OutOfReach, BESIDE_TWIN));
+        } else if admission.verdict.is_ok()
+            && let Some(endpoint) = &roster.unverified
+            && !Box::pin(self.is_in_step(endpoint, url)).await
+        {
+            admission.verdict = Err(Failure::new(Cause::OutOfReach, OUT_OF_STEP));
         }
         admission
     }
@@ -56,9 +62,36 @@ impl Survey<'_> {
     /// Compares the IDs of the server at `url` with the roster.
     pub(crate) async fn inspect(&self, url: &str, roster: &Roster) -> Admission {
         let sender = Box::pin(self.identify_anonymously(url)).await;
+        // A gRPC proxy lists itself, without an ID, instead of the members.
+        let is_proxied = roster.list.members.iter().any(|it| it.id == 0);
+        let verdict = match &sender {
+            Ok(it) if is_proxied => Box::pin(self.check_behind_proxy(url, *it)).await,
+            Ok(it) => check_listed(*it, roster),
+            Err(failure) => Err(failure.clone()),
+        };
         Admission {
-            sender: sender.as_ref().ok().copied(),
-            verdict: sender.and_then(|it| check_listed(it, roster)),
+            sender: sender.ok(),
+            verdict,
+        }
+    }
+
+    /// Compares the IDs of the server at `url` with the status that the endpoints' gRPC proxy passes on.
+    async fn check_behind_proxy(&self, url: &str, sender: ResponseHeader) -> Result<(), Failure> {
+        let status = probe::status(&self.clients.user, self.timeouts).await?;
+        let ours = status.header.unwrap_or_default();
+        let cluster_id = match sender.cluster_id {
+            0 if sender.member_id != 0 && sender.member_id == ours.member_id => return Ok(()),
+            // etcd's metrics have no cluster ID.
+            0 => {
+                let header = probe::sender(&self.prober, url, self.timeouts).await?;
+                header.map_or(0, |it| it.cluster_id)
+            }
+            id => id,
+        };
+        match cluster_id {
+            0 => Err(Failure::new(Cause::OutOfReach, UNIDENTIFIED)),
+            id if id == ours.cluster_id => Ok(()),
+            id => Err(other_cluster(id)),
         }
     }
 
@@ -129,8 +162,7 @@ fn check_listed(sender: ResponseHeader, roster: &Roster) -> Result<(), Failure> 
     if roster.check(sender).is_err() {
         return Err(other_cluster(sender.cluster_id));
     }
-    // A gRPC proxy lists itself, without an ID, instead of the members.
-    if members.iter().any(|it| [0, id].contains(&it.id)) {
+    if members.iter().any(|it| it.id == id) {
         return Ok(());
     }
     Err(match sender.cluster_id {

@@ -41,6 +41,8 @@ pub struct Roster {
     pub(crate) timed_out: Vec<String>,
     /// Whether a member's URL leads to another process with its IDs.
     pub(crate) has_twin: bool,
+    /// An endpoint whose member's URL could not be compared with it, if no other endpoint vouches for the URLs.
+    pub(crate) unverified: Option<String>,
     /// Whether a member's loopback URL leads to the same process as its endpoint.
     pub(crate) reaches_loopback: bool,
 }
