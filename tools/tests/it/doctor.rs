@@ -500,6 +500,11 @@ fn grpc_proxies_are_distinct_and_belong_to_their_cluster() {
     };
     assert_eq!((rows(proxy), rows(&format!("{proxy},{a}"))), (2, 1));
     assert_top_rejects(proxy, &b);
+    // A proxy ignores progress requests.
+    let history = |endpoint: &str| Ctl::at(endpoint).run(&["history", "absent"]);
+    let (proxied, direct) = (history(proxy), history(&a));
+    assert_eq!(proxied.code, direct.code, "{proxied:?}");
+    assert!(!proxied.err.contains("no progress"), "{proxied:?}");
     assert_eq!(
         reported(&[proxy, &a], &["--cluster"]),
         (vec!["a".to_owned()], json!([]))

@@ -3,7 +3,9 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
-use varve_client::proto::etcdserverpb::{RangeRequest, ResponseHeader, WatchCreateRequest};
+use varve_client::proto::etcdserverpb::{
+    MemberListRequest, RangeRequest, ResponseHeader, WatchCreateRequest,
+};
 use varve_client::proto::mvccpb::Event;
 use varve_client::proto::mvccpb::event::EventType;
 use varve_client::{Client, Code, Error, RangeReader, Status};
@@ -17,6 +19,8 @@ const PAUSE: Duration = Duration::from_millis(120);
 /// Consecutive progress notifications that mean there are no more events. Early etcd 3.5 releases send one before they
 /// have read the history, which they do every 100 ms.
 const QUIET_RESPONSES: usize = 3;
+/// The time without progress after which the endpoint may be a gRPC proxy, which ignores progress requests.
+const PROXY_SUSPECTED_AFTER: Duration = Duration::from_secs(1);
 /// Each compaction during the read restarts it.
 const ATTEMPTS: usize = 10;
 const OUTAGE_ADVICE: &str = "Note: --consistency s reads one member's history without a quorum, but a password login needs one; \
@@ -133,6 +137,30 @@ pub(super) fn revision_of(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |pair| pair.mod_revision)
 }
 
+fn covers(range: &RangeRequest, key: &[u8]) -> bool {
+    let start: &[u8] = &range.key;
+    match &range.range_end[..] {
+        [] => key == start,
+        [0] => key >= start,
+        end => (start..end).contains(&key),
+    }
+}
+
+/// A gRPC proxy lists itself, without an ID, instead of the members.
+async fn is_proxy(client: &Client) -> bool {
+    let list = client.member_list(MemberListRequest::default());
+    let list = timeout(PROXY_SUSPECTED_AFTER * 5, list).await;
+    matches!(list, Ok(Ok(list)) if list.members.iter().all(|it| it.id == 0))
+}
+
+fn explain_refusal(error: Error) -> Error {
+    if !error.to_string().contains("permission denied") {
+        return error;
+    }
+    let text = "through a gRPC proxy, this history needs permission to read all keys; set --endpoints to a member";
+    Status::new(Code::FailedPrecondition, text).into()
+}
+
 /// Adds the events up to the key's `current` mod revision, or else up to the revision in the header.
 async fn follow(
     client: &Client,
@@ -156,15 +184,42 @@ async fn follow(
     };
     let is_new = |event: &Event| {
         let revision = revision_of(event);
-        revision <= last && (Some(revision) > compacted || event.r#type() == EventType::Delete)
+        let is_wanted = event
+            .kv
+            .as_ref()
+            .is_some_and(|it| covers(&query.range, &it.key));
+        is_wanted
+            && revision <= last
+            && (Some(revision) > compacted || event.r#type() == EventType::Delete)
     };
-    let watcher = timeout(query.stall_timeout, client.watch(request)).await;
+    let watcher = timeout(query.stall_timeout, client.watch(request.clone())).await;
     let mut watcher = watcher.map_err(|_| stalled())??;
     let (mut seen, mut quiet, mut progressed) = (0, 0, Instant::now());
+    let mut may_be_proxy = current.is_none();
     while quiet < QUIET_RESPONSES && seen < current.unwrap_or(last) {
         let Ok(response) = timeout(PAUSE, watcher.next()).await else {
             if progressed.elapsed() > query.stall_timeout {
                 return Err(stalled());
+            }
+            if may_be_proxy && progressed.elapsed() > PROXY_SUSPECTED_AFTER {
+                may_be_proxy = false;
+                if Box::pin(is_proxy(client)).await {
+                    // Revision 1 has no events.
+                    if last == 1 {
+                        break;
+                    }
+                    // Every later revision has an event for some key, which shows how far the watch has come.
+                    let all_keys = WatchCreateRequest {
+                        key: "\0".into(),
+                        range_end: "\0".into(),
+                        start_revision: request.start_revision.max(seen + 1),
+                        ..request.clone()
+                    };
+                    let wider =
+                        timeout(query.stall_timeout, Box::pin(client.watch(all_keys))).await;
+                    watcher = wider.map_err(|_| stalled())?.map_err(explain_refusal)?;
+                    progressed = Instant::now();
+                }
             }
             watcher.request_progress();
             continue;
