@@ -57,7 +57,7 @@ pub const PROGRAMS: [(&str, &str); 5] = [
         "txn watch history undo export import lease top load space slow watchers console endpoint member alarm \
          move-leader downgrade make-mirror auth user role lock elect completion options",
     ),
-    ("varveutl", "promote repair-members archive migrate salvage"),
+    ("varveutl", "repair-members archive migrate salvage"),
     ("varve", "convert gateway grpc-proxy preflight"),
     (
         "etcd-dump-db",
