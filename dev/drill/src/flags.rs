@@ -80,7 +80,8 @@ const RULES: &[(&str, Rule)] = &[
     ("enable-grpc-gateway listen-client-http-urls host-whitelist cert-file key-file client-* trusted-ca-file auto-tls",
         Exclude("the drill's clients use the plaintext gateway")),
     ("peer-auto-tls peer-client-cert-file peer-client-key-file peer-crl-file peer-cert-allowed-* cipher-suites \
-      self-signed-cert-validity auth-token archive-key-file limits-file certs-dir advertise-host join-*",
+      self-signed-cert-validity auth-token archive-key-file limits-file certs-dir advertise-host join-* \
+      root-password-file",
         Exclude("needs keys, certificates or files that the drill does not create")),
     ("discovery* enable-distributed-tracing distributed-tracing-* listen-metrics-urls default-listen-all",
         Exclude("needs another service or address")),
