@@ -406,7 +406,7 @@ fn restore_and_verify_accept_a_snapshot_file() {
         (
             "rm -r default.etcd && varveutl restore s.db",
             0,
-            "from that archive), and start it with: varve --data-dir default.etcd\n",
+            "--bump-revision), and start it with: varve --data-dir default.etcd\n",
         ),
         ("varveutl restore bad.db --data-dir e", 1, "sha256"),
         // Each of these asks for more than the snapshot holds.
