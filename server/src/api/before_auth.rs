@@ -85,7 +85,7 @@ pub(super) async fn prepare(
             }
             is_root
         }
-        // Whoever created an older root user must not get the cluster.
+        // An existing root user with another password could belong to an untrusted client.
         Method::AuthEnable if has_root_user(core, required).await? => true,
         Method::AuthEnable => {
             let problem = "the root user is missing or has another password";
