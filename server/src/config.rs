@@ -113,8 +113,10 @@ pub struct Config {
     pub peer_auto_tls: bool,
     /// TLS version and cipher suite limits, to be applied to generated certificates.
     pub(crate) tls_limits: varve_tls::TlsFiles,
-    /// The equivalent for etcd, if `--certs-dir`, `--join` or `--default-listen-all` stands for some of its flags.
-    pub(crate) etcd_command_line: Option<varve_settings::for_etcd::CommandLine>,
+    /// The settings in effect, as flags for etcd.
+    pub(crate) etcd_command_line: varve_settings::for_etcd::CommandLine,
+    /// Whether `--certs-dir`, `--join` or `--default-listen-all` stands for some of those flags.
+    pub(crate) has_shorthands: bool,
     pub(crate) origin: Origin,
     /// Whether the operator has chosen the advertised peer URLs. A default can follow the host's address, or a free port.
     pub(crate) has_fixed_peer_urls: bool,

@@ -232,7 +232,6 @@ fn check(run: Run, args: &Args, report: &mut Report) {
         let member = rollback::translation::Member {
             config: &config,
             args: &args.etcd_flags,
-            warnings: &warnings,
             stored: stored.as_ref(),
         };
         if let Err(error) = rollback::translation::write(&member, etcd, dir, report) {

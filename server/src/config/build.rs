@@ -207,7 +207,8 @@ pub(crate) fn build(
             .map(PathBuf::from),
         peer_auto_tls: tls.auto_peer,
         tls_limits: tls.limits,
-        etcd_command_line: has_shorthands.then(|| flags.etcd_command_line(warnings)),
+        etcd_command_line: flags.etcd_command_line(warnings),
+        has_shorthands,
         origin: super::Origin {
             file: (flags.config_file.as_ref().filter(|_| flags.from_file)).map(PathBuf::from),
             overrides: flags.overrides.clone(),

@@ -14,9 +14,10 @@ use crate::listen::http::command_line::redact;
 pub(super) mod translation;
 
 pub(super) fn report(config: &Config, report: &mut Report) {
-    let Some(mut line) = config.etcd_command_line.clone() else {
+    if !config.has_shorthands {
         return;
-    };
+    }
+    let mut line = config.etcd_command_line.clone();
     if !line.own_flags.is_empty() {
         let flags = line.own_flags.join(", --");
         report.note(format!("etcd has no equivalent of --{flags}"));

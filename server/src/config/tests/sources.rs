@@ -126,7 +126,11 @@ impl Spelling {
 }
 
 fn describe(run: Result<Run, ConfigError>) -> Result<String, ConfigError> {
-    let config = run?.config;
+    let mut config = run?.config;
+    // Each source has its own spellings, which the flags for etcd keep.
+    if !config.has_shorthands {
+        config.etcd_command_line = varve_settings::for_etcd::CommandLine::default();
+    }
     // `Debug` hides the password.
     let user = match &config.discovery {
         Some(Discovery::Endpoints { client, .. }) => client.user.as_ref(),

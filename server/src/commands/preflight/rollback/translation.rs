@@ -12,14 +12,13 @@ use varve_machine::apply::compat::minor;
 use varve_settings::file::settings::all_keys;
 use varve_settings::flags::DECLARATIONS;
 use varve_settings::for_etcd::CommandLine;
-use varve_settings::sources::{self, Request};
 use varve_settings::syntax::Kind;
 use varve_syntax::parse_int;
 
 use super::{add_identity, declared, to_file};
 use crate::commands::preflight::report::Report;
 use crate::commands::unit::output;
-use crate::config::{AutoCompaction, Config, Environment, Warning};
+use crate::config::{Config, Environment};
 use crate::listen::http::command_line::redact;
 use crate::start::dry_run::DryRun;
 
@@ -54,7 +53,6 @@ const HAS_NAME_LISTS: [u32; 3] = [3, 5, 15];
 pub(in crate::commands::preflight) struct Member<'a> {
     pub(in crate::commands::preflight) config: &'a Config,
     pub(in crate::commands::preflight) args: &'a [String],
-    pub(in crate::commands::preflight) warnings: &'a [Warning],
     pub(in crate::commands::preflight) stored: Option<&'a DryRun>,
 }
 
@@ -97,11 +95,11 @@ pub(in crate::commands::preflight) fn write(
 ) -> Result<(), Failure> {
     let (config, etcd) = (member.config, Etcd::new(etcd)?);
     let environment = Environment::of_process();
-    let mut line = command_line(member, &environment)?;
+    let mut line = config.etcd_command_line.clone();
     check_member(member, &line, &etcd)?;
     add_identity(config, &mut line);
 
-    let mut is_native = config.etcd_command_line.is_none()
+    let mut is_native = !config.has_shorthands
         && line.own_flags.is_empty()
         && config.required_auth.is_none()
         && etcd.accepts(member.args);
@@ -156,35 +154,6 @@ pub(in crate::commands::preflight) fn write(
             .filter(|(name, _)| is_read(name)),
     );
     Ok(std::fs::write(dir.join("etcd"), to_text(&variables)?)?)
-}
-
-/// The settings in effect. A `Config` keeps them only if it has a shorthand.
-fn command_line(member: &Member<'_>, environment: &Environment) -> Result<CommandLine, Failure> {
-    if let Some(line) = &member.config.etcd_command_line {
-        return Ok(line.clone());
-    }
-    let Request::Run(flags, _) = sources::read(member.args, environment)? else {
-        return Err("these flags do not start a member".into());
-    };
-    let mut line = flags.etcd_command_line(member.warnings);
-    let warnings: Vec<_> = member.warnings.iter().map(ToString::to_string).collect();
-    let ignored: Vec<_> = (warnings.iter())
-        .filter_map(|text| text.strip_prefix("ignoring ")?.split_once(':'))
-        .map(|(name, _)| name.trim_start_matches('-'))
-        .collect();
-    line.flags
-        .retain(|(name, _)| !ignored.contains(&name.as_str()));
-    // etcd would compact all history for some of the values that Varve reads as "never".
-    let never_compacts = match member.config.auto_compaction {
-        AutoCompaction::Off => true,
-        AutoCompaction::Periodic(period) => i64::try_from(period.as_nanos()).is_err(),
-        AutoCompaction::Revision(_) => false,
-    };
-    if never_compacts {
-        line.flags
-            .retain(|(name, _)| name != "auto-compaction-retention");
-    }
-    Ok(line)
 }
 
 /// Fails if etcd could not start on the member's data, or would protect it less.
