@@ -110,6 +110,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} serves no clients, because its data differs from a quorum's"
           action: "Compare its directory with another member's, using etcd-dump-db diff. If the quorum is right, repair or replace the member."
+      - alert: VarveAwaitsAuthentication
+        # A new cluster waits until its setup script has enabled authentication.
+        expr: varve_server_awaits_auth > 0
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} serves no keys, because its settings require authentication and it is disabled"
+          action: "Run varvectl auth enable --root-password-file FILE with the member's root password, or restart it without the setting that its log names."
       - alert: VarveDiskSlowerThanPeers
         expr: varve_disk_state > 0
         for: 1m

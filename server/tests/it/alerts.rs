@@ -24,12 +24,16 @@ type Series = (&'static str, fn(u64) -> u64);
 const ABSENT: u64 = u64::MAX;
 
 /// The member is repaired in minutes 10 and 100, and restarts without a repair in minute 180.
-const SERIES: [Series; 42] = [
+const SERIES: [Series; 43] = [
     // The member is outvoted in minute 10 and repaired at once, and again from minute 20 to 39.
     ("varve_server_outvoted", outvoted),
     ("varve_archive_paused{reason=\"outvoted\"}", outvoted),
     ("varve_archive_paused{reason=\"disk_space\"}", |minute| {
         u64::from((60..80).contains(&minute))
+    }),
+    // Authentication is enabled after 3 minutes, and is missing again from minute 20 to 39.
+    ("varve_server_awaits_auth", |minute| {
+        u64::from(matches!(minute, 10..13 | 20..40))
     }),
     // Scrapes fail during a restart in minute 10, and from minute 20 to 99. In minute 150, the pod is deleted.
     ("up{job=\"pods\",instance=\"a\"}", |minute| match minute {
@@ -166,9 +170,10 @@ const SERIES: [Series; 42] = [
 ];
 
 /// An alert, the minutes in which it fires, and minutes in which it must not.
-const EXPECTED: [(&str, &[u64], &[u64]); 24] = [
+const EXPECTED: [(&str, &[u64], &[u64]); 25] = [
     ("VarveMemberOutvoted", &[22, 39], &[10, 12, 19, 40, 70]),
     ("VarveArchivePaused", &[25, 39, 65], &[10, 15, 22, 40, 80]),
+    ("VarveAwaitsAuthentication", &[26, 39], &[12, 15, 22, 41]),
     ("VarveCommitsDeferred", &[21, 29], &[19, 31]),
     ("VarveDerivedFileFailed", &[27], &[19, 22, 31]),
     (
