@@ -64,7 +64,9 @@ impl Grpc<'_> {
 
     /// The member's own root password, unless it would travel in plaintext although the operator has chosen TLS.
     fn root_password(&self, join: &JoinConfig, url: &str) -> Result<Option<String>, CallError> {
-        let has_tls = self.0.client_tls.is_some() || join.urls.iter().any(Url::is_secure);
+        // Preflight generates no certificate for auto TLS.
+        let has_tls =
+            self.0.client_tls.is_some() || self.0.auto_tls || join.urls.iter().any(Url::is_secure);
         let required = join.required_auth.as_ref();
         let Some(required) = required.filter(|_| is_secure(url) || !has_tls) else {
             return Ok(None);

@@ -144,7 +144,7 @@ fn joining_waits_until_required_authentication_is_enabled() {
     let file = group.dir.path().join("password");
     std::fs::write(&file, "secret\n").unwrap();
     let flag = format!("--root-password-file={}", file.display());
-    group.flags = vec!["--bcrypt-cost=4".to_owned(), flag];
+    group.flags = vec!["--bcrypt-cost=4".to_owned(), flag.clone()];
     // `start_all` would wait until it serves keys.
     start(&mut group, 0);
     assert_eq!(roles(&group), (1, 0));
@@ -158,6 +158,19 @@ fn joining_waits_until_required_authentication_is_enabled() {
     group.ctl_flags.push("--user=root:secret".to_owned());
     group.ctl_at_last(&[0], &["put", "key", "value"]);
     assert_serves(&group, seat);
+
+    // The password would admit this member too, but it uses TLS and the URL is plaintext.
+    let seat = joiner(&mut group, &[0]);
+    let tls = ["--auto-tls", "--listen-metrics-urls=https://127.0.0.1:0"];
+    group.seats[seat].flags.extend(tls.map(str::to_owned));
+    assert_fails(&mut group, seat, "user name is empty");
+    let url = group.seats[seat].client_url();
+    let urls = ["listen", "advertise"].map(|it| format!("--{it}-client-urls={url}"));
+    group.seats[seat]
+        .flags
+        .extend(urls.into_iter().chain([flag]));
+    let report = preflight(&group, seat);
+    assert!(report.contains("user name is empty"), "{report}");
 }
 
 #[test]
