@@ -3,8 +3,18 @@
 //! The readers of the sources skip much of their input, as etcd does: unknown names, repeated keys, and whatever a file
 //! overrides. This module does not depend on those rules. It collects every request from the raw input, and compares it
 //! with the final settings. A redundant request is therefore harmless. Only a flag that applies can overrule one.
+//!
+//! The scope is closed:
+//!
+//! 1. Every real name that turns on a protection: the settings in `PROTECTIONS`, and the variables of Bitnami's image.
+//! 2. Each of those with any one typo, as a flag, a variable or a key. It asks for what the real name would with that
+//!    value, and no flag overrules it (`declared`). `ETCD_CERT_DIR` is a real name of start scripts, and asks only for TLS.
+//! 3. As a best effort only, invented names (`words`, `readings` and `contents`). No word list can be complete.
+//!
+//! The tests of the first two are generated from the declarations.
 
 mod contents;
+mod declared;
 mod effect;
 mod names;
 mod passwords;
@@ -139,9 +149,11 @@ impl Request {
 fn is_in_effect(request: &Request, flags: &Flags) -> bool {
     let value = request.value.as_str().trim();
     match request.subject {
-        // The root password can come from its file instead.
-        Subject::Blank(name) => request.is_root_password() && flags.is_on(name),
-        Subject::Unknown => false,
+        // The root password has two variables, and one of them is enough.
+        Subject::Blank(passwords::FILE) if matches!(request.source, Source::Variable(_)) => {
+            RequiredAuth::of(flags).is_some_and(|it| it.has_password())
+        }
+        Subject::Blank(_) | Subject::Unknown => false,
         Subject::Setting(name) => has_setting(flags, name, request),
         // Scripts have similar names for other copies of the same files.
         Subject::Misspelled(name) => match Protection::of_setting(name) {
@@ -186,10 +198,18 @@ fn has_setting(flags: &Flags, name: &str, request: &Request) -> bool {
         }
         "cipher-suites" => has_value() || Protection::Tls13.is_in_effect(flags),
         "tls-min-version" => !asked.ends_with('3') || Protection::Tls13.is_in_effect(flags),
-        "config-file" => flags.from_file,
+        "config-file" => {
+            let used = flags.config_file.as_deref().unwrap_or_default();
+            flags.from_file && (!request.is_misnamed || values::is_same_location(asked, used))
+        }
         "discovery-cacert" | "discovery-cert" => has_value() || !flags.is_on("discovery-endpoints"),
+        "discovery-insecure-transport" => flags.is_off(name) || !flags.is_on("discovery-endpoints"),
         "host-whitelist" => !is_limited || has_value(),
-        "listen-client-urls" | "listen-peer-urls" => {
+        // Without a listener of their own, the client URLs serve these.
+        "listen-client-http-urls" | "listen-metrics-urls" if !flags.is_on(name) => {
+            has_setting(flags, "listen-client-urls", request)
+        }
+        _ if name.starts_with("listen-") => {
             !has_tls_url(asked) || flags.applied.get(name).is_some_and(has_tls_url)
         }
         // Templates for etcd repeat its defaults.

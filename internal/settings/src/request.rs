@@ -26,11 +26,15 @@ pub(crate) const PROTECTIONS: &[&str] = &[
     "config-file",
     "discovery-cacert",
     "discovery-cert",
+    "discovery-insecure-transport",
     "host-whitelist",
     "join",
+    "join-trusted-ca-file",
     "key-file",
     "limits-file",
+    "listen-client-http-urls",
     "listen-client-urls",
+    "listen-metrics-urls",
     "listen-peer-urls",
     "peer-auto-tls",
     "peer-cert-allowed-cn",
@@ -61,6 +65,7 @@ pub(crate) fn is_off(value: &str) -> bool {
 }
 
 pub(crate) fn has_tls_url(urls: &str) -> bool {
+    let urls = urls.to_ascii_lowercase();
     urls.contains("https:") || urls.contains("unixs:")
 }
 
@@ -98,6 +103,8 @@ pub struct Request {
     pub(crate) source: Source,
     pub(crate) subject: Subject,
     pub(crate) value: Secret<String>,
+    /// The name is not a setting's, but is at most one typo from a real name. No flag overrules such a request.
+    pub(crate) is_misnamed: bool,
 }
 
 impl Request {
@@ -107,6 +114,7 @@ impl Request {
             source,
             subject,
             value,
+            is_misnamed: false,
         }
     }
 
@@ -117,6 +125,7 @@ impl Request {
     /// Whether one of the `flags` overrules this. An empty flag does not overrule itself.
     pub(crate) fn is_set_by<'a>(&self, mut flags: impl Iterator<Item = &'a String>) -> bool {
         match (self.subject, &self.source) {
+            _ if self.is_misnamed => false,
             (Subject::Blank(_), Source::Flag(_)) => false,
             (Subject::Setting(name) | Subject::Blank(name) | Subject::Misspelled(name), _) => {
                 flags.any(|flag| flag == name)
@@ -137,11 +146,11 @@ pub(crate) enum Source {
 /// What a request asks for, and how that is known.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Subject {
-    /// It has the name of this setting.
+    /// It has the name of this setting, with at most one typo.
     Setting(&'static str),
     /// It is this setting of Varve's own, but has no value.
     Blank(&'static str),
-    /// Its name is close to this setting's, or is in the wrong place.
+    /// Its name resembles this setting's, or is in the wrong place.
     Misspelled(&'static str),
     /// A word of its name speaks of this.
     Implied(Protection),

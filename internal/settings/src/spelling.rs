@@ -13,7 +13,7 @@ pub fn typos(typed: &str, name: &str) -> Option<usize> {
 }
 
 /// An edit inserts, deletes or replaces a letter, or swaps two adjacent ones.
-fn is_within(a: &[u8], b: &[u8], edits: usize) -> bool {
+pub(crate) fn is_within(a: &[u8], b: &[u8], edits: usize) -> bool {
     if a.len().abs_diff(b.len()) > edits {
         return false;
     }

@@ -32,6 +32,13 @@ pub(super) fn protection(value: &str, side: Side) -> Option<Protection> {
     }
 }
 
+/// Whether `value` is, or names, a certificate that is not a CA's.
+pub(super) fn is_leaf(value: &str) -> bool {
+    let text = read(value.as_ref());
+    let text = text.as_deref().unwrap_or(value);
+    of_keys_and_certificates(text, Side::Clients) == Some(Protection::Tls(Side::Clients))
+}
+
 /// The text of a small file. Checking the type first keeps this from waiting for a pipe or a device.
 pub(super) fn read(path: &Path) -> Option<String> {
     let file = path.metadata().ok()?;

@@ -41,14 +41,12 @@ pub(super) fn strip_prefix(name: &str) -> Option<&str> {
     };
     let separated = name.split_once(['_', '-']).filter(|it| is_prefix(it.0));
     // Without a separator, only an exact rest tells the name from another program's, such as ETCDCTL_CERT.
-    let is_exact = |rest: &str| {
-        let spelling = normalize(rest);
-        readings::is_exact(rest) || SPELLINGS.iter().any(|it| it.0 == spelling)
-    };
     let mut splits = (4..=6).filter_map(|at| name.split_at_checked(at));
     separated
         .or_else(|| {
-            splits.find(|(prefix, rest)| is_prefix(prefix) && !rest.is_empty() && is_exact(rest))
+            splits.find(|(prefix, rest)| {
+                is_prefix(prefix) && !rest.is_empty() && readings::is_exact(rest)
+            })
         })
         .map(|(_, rest)| rest)
 }

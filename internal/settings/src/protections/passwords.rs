@@ -10,6 +10,8 @@ use crate::flags::Flags;
 use crate::known::ROOT_PASSWORD;
 use crate::request::{Protection, Request, Source};
 
+pub(super) const FILE: &str = "root-password-file";
+
 /// A setting that keeps a member from serving keys while authentication is disabled. It displays as that refusal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RequiredAuth {
@@ -29,7 +31,7 @@ pub(super) fn trim(password: &str) -> &str {
 }
 
 impl Request {
-    pub(super) fn is_root_password(&self) -> bool {
+    fn is_root_password(&self) -> bool {
         matches!(&self.source, Source::Variable(name) if name == ROOT_PASSWORD)
     }
 }
@@ -39,7 +41,7 @@ impl RequiredAuth {
     pub fn of(flags: &Flags) -> Option<Self> {
         if let Some(path) = flags.root_password_file.as_ref() {
             return Some(Self {
-                setting: flags.spell("root-password-file"),
+                setting: flags.spell(FILE),
                 password: Some(Password::File(path.into())),
             });
         }

@@ -1,17 +1,18 @@
 //! Collects the requests for protections from the raw flags, variables and keys.
 //!
-//! A setting's own name asks for that setting's value. Any other name is examined in three independent ways: by its
-//! spelling, by its words (as typed and as corrected) and by the contents of its value. Whatever one of them finds must be in effect.
+//! A setting's name asks for that setting's value, even with a typo. A name that is not exact is also examined by its
+//! spelling, by its words (as typed and as corrected) and by the contents of its value. Whatever is found must be in effect.
 
 use std::collections::BTreeMap;
 
+use super::declared::{self, ALLOW_NONE, Meaning, Name};
 use super::words::{AUTH, Words};
 use super::{contents, names, passwords, readings};
 use crate::flags::declaration;
 use crate::known::ROOT_PASSWORD;
 use crate::request::{Protection, Request, Side, Source, Subject, is_off, is_protection};
-use crate::spelling::{letters, typos};
-use crate::syntax::items;
+use crate::spelling::letters;
+use crate::syntax::{Kind, items};
 use crate::variables;
 
 /// A name this short is one edit from many others, so it is corrected only if its value fits.
@@ -19,9 +20,6 @@ const MAX_VAGUE_LETTERS: usize = 4;
 
 /// Flatcar's unit for etcd always sets this.
 const FLATCAR_ROOTS: (&str, &str) = ("ETCD_SSL_DIR", "/etc/ssl/certs");
-
-/// Bitnami's image exports this, by default as `no`. It starts without a root password only if this is `yes`.
-const ALLOW_NONE: &str = "ALLOW_NONE_AUTHENTICATION";
 
 /// `args` have the form `--name=value`. The last value of a flag counts.
 pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
@@ -48,31 +46,26 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
     let mut requests = Vec::new();
     for (name, value) in variables {
         let source = || Source::Variable(name.clone());
+        if let Some(setting) = names::of_variable(name) {
+            let subject = of_setting(&setting.name, value);
+            let subject = subject.filter(|_| !variables::is_for_script(&setting.name, value));
+            requests.extend(subject.map(|subject| Request::new(source(), subject, value)));
+            continue;
+        }
+        let close = declared::close(&declared::VARIABLES, name);
+        requests.extend(close.filter_map(|real| of_misnamed(&source(), real, value)));
         let Some(rest) = names::strip_prefix(name) else {
-            let is_switch = typos(&letters(name), &letters(ALLOW_NONE)).is_some();
-            if is_switch && !value.is_empty() && !is_yes(value) {
-                let subject = Subject::Implied(Protection::Passwords);
-                requests.push(Request::new(source(), subject, value));
-            }
             continue;
         };
-        let subjects = match names::of_variable(name) {
-            Some(setting) if variables::is_for_script(&setting.name, value) => continue,
-            Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
-            // Any text is a password, even "no" or a flag.
-            None if name == ROOT_PASSWORD => match passwords::trim(value) {
-                "" if allows_none => continue,
-                "" => vec![Subject::Blank("root-password-file")],
-                _ => vec![Subject::Implied(Protection::Passwords)],
-            },
-            None if is_service_link(rest, value) || (&**name, &**value) == FLATCAR_ROOTS => {
-                continue;
-            }
-            None => {
-                requests.extend(of_arguments(&source(), value));
-                of_unknown(rest, Side::Clients, value)
-            }
-        };
+        // Any text is a password, even a flag.
+        if name == ROOT_PASSWORD
+            || is_service_link(rest, value)
+            || (&**name, &**value) == FLATCAR_ROOTS
+        {
+            continue;
+        }
+        requests.extend(of_arguments(&source(), value));
+        let subjects = of_unknown(rest, Side::Clients, value);
         // Scripts for etcd have names like ETCD_CERT_DIR for the files that they pass with etcd's flags.
         let is_for_varve = has_host || !name.starts_with("ETCD_");
         requests.extend(subjects.into_iter().filter_map(|subject| {
@@ -86,6 +79,9 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
             Some(Request::new(source(), subject, value))
         }));
     }
+    if allows_none {
+        requests.retain(|it| !matches!(it.subject, Subject::Blank(passwords::FILE)));
+    }
     requests
 }
 
@@ -98,7 +94,10 @@ pub fn of_keys(keys: &[(String, String)]) -> Vec<Request> {
         let mut subjects = match exact {
             Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
             None => {
-                requests.extend(of_arguments(&Source::Key(path.clone()), value));
+                let source = Source::Key(path.clone());
+                let close = declared::close(&declared::KEYS, path);
+                requests.extend(close.filter_map(|real| of_misnamed(&source, real, value)));
+                requests.extend(of_arguments(&source, value));
                 of_unknown_key(path, value)
             }
         };
@@ -151,12 +150,42 @@ fn of_arguments(source: &Source, value: &str) -> Vec<Request> {
 
 /// The request of a setting's own name.
 fn of_setting(name: &'static str, value: &str) -> Option<Subject> {
-    let is_empty = items(value).next().is_none();
-    // A failed substitution leaves a setting empty. Templates for etcd leave its settings empty on purpose.
-    if is_empty && is_protection(name) && declaration(name)?.is_varve_only {
-        return Some(Subject::Blank(name));
+    let setting = declaration(name).filter(|_| is_protection(name))?;
+    if items(value).next().is_none() {
+        // A failed substitution leaves a setting empty. Templates for etcd leave its settings empty on purpose.
+        return setting.is_varve_only.then_some(Subject::Blank(name));
     }
-    (is_protection(name) && !is_off(value)).then_some(Subject::Setting(name))
+    let asks = match setting.kind {
+        // "no" can be the name of a file or of a certificate.
+        Kind::Text | Kind::Texts => true,
+        // A switch that is on by default protects when it is off.
+        _ => is_off(value) == (setting.default == Some("true")),
+    };
+    asks.then_some(Subject::Setting(name))
+}
+
+/// The request that the name `real` would make, for a name that no reader applies.
+fn of_misnamed(source: &Source, real: &Name, value: &str) -> Option<Request> {
+    let stored = real.is_indirect.then(|| contents::read(value.as_ref()));
+    let stored = stored.flatten();
+    let value = stored.as_deref().map_or(value, str::trim);
+    let subject = match real.meaning {
+        Meaning::Setting(name) if variables::is_for_script(name, value) => return None,
+        // PEER_CRT_FILE is one letter from PEER_CRL_FILE, but a certificate is not a CRL.
+        Meaning::Setting(name) if name.ends_with("crl-file") && contents::is_leaf(value) => {
+            return None;
+        }
+        Meaning::Setting(name) => of_setting(name, value)?,
+        Meaning::RootPassword if passwords::trim(value).is_empty() => {
+            Subject::Blank(passwords::FILE)
+        }
+        Meaning::AllowNone if value.is_empty() || is_yes(value) => return None,
+        Meaning::RootPassword | Meaning::AllowNone => Subject::Implied(Protection::Passwords),
+    };
+    Some(Request {
+        is_misnamed: true,
+        ..Request::new(source.clone(), subject, value)
+    })
 }
 
 fn of_unknown_key(path: &str, value: &str) -> Vec<Subject> {
@@ -204,9 +233,6 @@ fn of_unknown(name: &str, side: Side, value: &str) -> Vec<Subject> {
         if !implied.contains(&protection) {
             implied.push(protection);
         }
-    }
-    if is_on(&words, value) && typos(&letters(name), "rootpassword").is_some() {
-        implied.push(Protection::Passwords);
     }
     if rules_out_plaintext(&words, value) && !implied.contains(&Protection::Tls(side)) {
         implied.push(Protection::Tls(side));

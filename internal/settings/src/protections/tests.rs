@@ -1,8 +1,9 @@
+mod scope;
+
 use std::collections::BTreeSet;
 
 use super::*;
 use crate::environment::Environment;
-use crate::request::PROTECTIONS;
 use crate::sources;
 
 /// The settings of a member with an archive, and no other protection.
@@ -40,34 +41,9 @@ fn edits(name: &str, alphabet: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn every_protection_is_a_setting() {
-    for name in PROTECTIONS {
-        assert!(declaration(name).is_some(), "{name}");
-    }
-}
-
-#[test]
-fn no_single_edit_hides_the_variable_of_a_protection() {
-    let flags = open_member();
-    // These have nothing to protect without TLS or discovery.
-    let idle = "cipher-suites discovery-cacert discovery-cert tls-min-version";
-    let mut open = Vec::new();
-    for &name in PROTECTIONS.iter().filter(|it| !idle.contains(**it)) {
-        let value = match declaration(name).unwrap() {
-            setting if setting.kind == Kind::Bool => "true",
-            _ => "https://a:1",
-        };
-        let edits = edits(&variable_of(name), "SX_").into_iter();
-        let edits = edits.filter(|edit| *edit != variable_of(name));
-        open.extend(edits.filter(|edit| !closes(&flags, edit, value)));
-    }
-    assert!(open.is_empty(), "{open:?}");
-}
-
-#[test]
 fn no_single_edit_hides_another_name_for_a_protection() {
     const NAMES: &str = "AUTH=true ENABLE_AUTH=true AUTH_ENABLED=yes USE_AUTH=1 REQUIRE_AUTH=on BASIC_AUTH=on RBAC=true \
-        ENABLE_AUTHENTICATION=true ENABLE_AUTHORIZATION=true DISABLE_AUTH=false ALLOW_ANONYMOUS=false ROOT_PASSWORD=x \
+        ENABLE_AUTHENTICATION=true ENABLE_AUTHORIZATION=true DISABLE_AUTH=false ALLOW_ANONYMOUS=false \
         ROOT_PW=x ADMIN_PASS=x TLS=true USE_SSL=true HTTPS=on SECURE=true MTLS=true CERT=/c CLIENT_AUTH=true \
         VERIFY_CLIENT=true ENCRYPT=true AUDIT=true LEARNER=true RATE_LIMIT=5 JOIN_URL=http://a:1 ARCHIVE_DIR=/b";
     // These edits spell another word.

@@ -33,7 +33,7 @@ pub(super) fn satisfies(flags: &Flags, name: &str, request: &Request) -> bool {
             if matches!(
                 (&request.source, request.subject),
                 (Source::Key(_), Subject::Setting(_))
-            ) =>
+            ) && !request.is_misnamed =>
         {
             flags.is_on(name)
         }
@@ -89,7 +89,7 @@ pub(super) fn is_or_contains(path: &str, used: &str) -> bool {
         && (is_same_location(used, path) || dir.is_some_and(|dir| is_same_location(dir, path)))
 }
 
-fn is_same_location(a: &str, b: &str) -> bool {
+pub(super) fn is_same_location(a: &str, b: &str) -> bool {
     let resolve = |path: &str| {
         Path::new(path)
             .canonicalize()

@@ -43,7 +43,7 @@ fn one_telling_word_is_enough_among_any_others() {
     let client_mtls = format!("{TLS} {CLIENT_CA}");
     let peer_mtls = format!("{TLS} {PEER_CA}");
     for (words, base, cure) in [
-        ("TLS SSL HTTPS CERT TLSCERT CERTFILE X509 SECURE", "", TLS),
+        ("TLS SSL HTTPS CERT TLSCERT CERTPATH X509 SECURE", "", TLS),
         (
             "CA ROOTCA CACERT TRUSTSTORE MTLS CLIENT_AUTH VERIFY_CLIENT REQUIRE_CERT",
             &peer_mtls,
@@ -109,6 +109,8 @@ fn a_file_shows_its_purpose_whatever_its_variable_or_key_is_called() {
     ] {
         needs(&format!("ETCD_THING={path}"), base, cure);
     }
+    // This is one letter from the name of the CRL.
+    accepted(&format!("ETCD_PEER_CRT_FILE={}/1 {TLS}", dir.display()), "");
     refused("", &format!("thing: {ca}"), &["the key thing in"]);
     // A script may pass its own variable to a flag.
     accepted(&format!("ETCD_THING={ca} --discovery-cacert={ca}"), "");
