@@ -9,6 +9,7 @@ use varve_rpc::Budget;
 
 use super::denials;
 use crate::listen::http::Probe;
+use crate::listen::v2;
 use crate::member::core::Core;
 use crate::member::learner;
 use crate::observe::metrics::{AlarmSample, Sample, StoreSample};
@@ -66,6 +67,8 @@ impl Probe for CoreProbe {
         denials::refresh(core);
         let awaits_auth = &core.metrics().faults().awaits_auth;
         awaits_auth.set(i64::from(core.awaits_auth().is_some()));
+        let v2_open = &core.metrics().faults().v2_open;
+        v2_open.set(i64::from(v2::is_open(core)));
         let reserve_active = &core.metrics().quota().reserve_active;
         reserve_active.set(i64::from(core.is_reserve_active()));
         Sample {

@@ -40,6 +40,11 @@ pub(super) fn serves(path: &str) -> bool {
         .is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Whether the member serves its v2 keys to anyone, although authentication is enabled.
+pub(crate) fn is_open(core: &Arc<Core>) -> bool {
+    core.config().enable_v2 && Users::new(Arc::clone(core)).admit_strangers()
+}
+
 /// The v2 API of one member.
 pub(crate) struct V2Api {
     core: Arc<Core>,

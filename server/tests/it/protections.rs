@@ -105,10 +105,17 @@ fn refused(words: &str, file: &str, parts: &[&str]) {
 
 /// Whether TLS gets a response, with the certificate in `certs_dir` or without one.
 fn is_served(address: Ipv4Addr, port: u16, certs_dir: Option<&Path>) -> bool {
-    let file = |name| certs_dir.map_or_default(|dir| dir.join(name));
+    let name = certs_dir.map(|dir| dir.join("a"));
+    let request = "GET /version HTTP/1.0\r\n\r\n";
+    exchange(address, port, name.as_deref(), request).contains("etcdserver")
+}
+
+/// The response to `request` over TLS, with the files `NAME.crt` and `NAME.key`. It is empty if the connection fails.
+fn exchange(address: Ipv4Addr, port: u16, name: Option<&Path>, request: &str) -> String {
+    let file = |extension| name.map_or_default(|name| name.with_extension(extension));
     let files = TlsFiles {
-        cert: file("a.crt"),
-        key: file("a.key"),
+        cert: file("crt"),
+        key: file("key"),
         skip_server_verification: true,
         ..TlsFiles::default()
     };
@@ -116,27 +123,32 @@ fn is_served(address: Ipv4Addr, port: u16, certs_dir: Option<&Path>) -> bool {
     let exchange = async {
         let socket = TcpStream::connect((address, port)).await?;
         let mut stream = files.client().unwrap().connect("localhost", socket).await?;
-        stream.write_all(b"GET /version HTTP/1.0\r\n\r\n").await?;
+        stream.write_all(request.as_bytes()).await?;
         stream.read_to_end(&mut response).await
     };
     drop(block_on(exchange));
-    String::from_utf8_lossy(&response).contains("etcdserver")
+    String::from_utf8_lossy(&response).into_owned()
 }
 
 /// Makes `dir/tls` a directory for `--certs-dir`. The certificate of the member `a` is its own CA.
 fn certs_dir(dir: &Path, host: &str) -> String {
+    let dir = dir.join("tls");
+    std::fs::create_dir(&dir).unwrap();
+    add_certificate(&dir, "a", host);
+    dir.display().to_string()
+}
+
+/// Adds a self-signed certificate with the common name `name` to `dir`, and to its CA bundle.
+fn add_certificate(dir: &Path, name: &str, host: &str) {
     let hosts = [host, "127.0.0.1", varve_tls::directory::MEMBER_HOST];
     let mut params = rcgen::CertificateParams::new(hosts.map(str::to_owned)).unwrap();
     params
         .distinguished_name
-        .push(rcgen::DnType::CommonName, "a");
+        .push(rcgen::DnType::CommonName, name);
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256).unwrap();
     let certificate = params.self_signed(&key).unwrap().pem();
-    let dir = dir.join("tls");
-    std::fs::create_dir(&dir).unwrap();
-    std::fs::write(dir.join("a.key"), key.serialize_pem()).unwrap();
-    for name in ["a.crt", "ca.crt"] {
-        std::fs::write(dir.join(name), &certificate).unwrap();
-    }
-    dir.display().to_string()
+    std::fs::write(dir.join(format!("{name}.key")), key.serialize_pem()).unwrap();
+    std::fs::write(dir.join(format!("{name}.crt")), &certificate).unwrap();
+    let bundle = std::fs::read_to_string(dir.join("ca.crt")).unwrap_or_default();
+    std::fs::write(dir.join("ca.crt"), bundle + &certificate).unwrap();
 }

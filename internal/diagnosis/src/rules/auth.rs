@@ -1,17 +1,37 @@
-//! Members whose settings require authentication, while it is disabled.
+//! Members that wait for authentication, or whose v2 API bypasses it.
 use super::{Cluster, Examined, Finding};
 
-pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Option<Finding> {
-    let waits = |it: &&Examined<'_>| it.gauge("varve_server_awaits_auth") > Some(0.0);
-    let names: Vec<_> = members.iter().filter(waits).map(Examined::name).collect();
-    if names.is_empty() {
-        return None;
-    }
+pub(super) fn diagnose(members: &[Examined<'_>], cluster: &Cluster) -> Vec<Finding> {
+    let found = [waiting(members, cluster), open_v2(members, cluster)];
+    found.into_iter().flatten().collect()
+}
+
+/// The members on which a gauge is set, if there are any.
+fn names(members: &[Examined<'_>], gauge: &str) -> Option<String> {
+    let is_set = |it: &&Examined<'_>| it.gauge(gauge) > Some(0.0);
+    let names: Vec<_> = members.iter().filter(is_set).map(Examined::name).collect();
+    (!names.is_empty()).then(|| names.join(", "))
+}
+
+/// This is only a note, because clusters for Patroni and flannel do it on purpose.
+fn open_v2(members: &[Examined<'_>], cluster: &Cluster) -> Option<Finding> {
+    let names = names(members, "varve_server_v2_open")?;
+    let finding = Finding::note(
+        format!("Authentication does not protect the v2 keys on: {names}"),
+        "Any client that can connect reads and writes them. The v2 API has its own users, and its guest role has full access by default.",
+    );
+    let steps = [
+        "If no client uses the v2 API, restart those members without --enable-v2.",
+        "Otherwise, as root, create v2's root with PUT /v2/auth/users/root, give each client a user and a role, and send PUT /v2/auth/enable.",
+        r#"Then send PUT /v2/auth/roles/guest with {"role":"guest","revoke":{"kv":{"read":["/*"],"write":["/*"]}}}."#,
+    ];
+    Some(cluster.advise(finding, &steps))
+}
+
+fn waiting(members: &[Examined<'_>], cluster: &Cluster) -> Option<Finding> {
+    let names = names(members, "varve_server_awaits_auth")?;
     let finding = Finding::bad(
-        format!(
-            "Authentication is disabled, but required by: {}",
-            names.join(", ")
-        ),
+        format!("Authentication is disabled, but required by: {names}"),
         "Those members serve no keys until it is enabled. Their logs name the setting.",
     );
     let steps = [

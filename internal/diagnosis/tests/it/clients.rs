@@ -52,3 +52,12 @@ fn members_that_wait_for_authentication_are_named() {
     assert!(found.len() == 1 && found[0].is_bad(), "{found:#?}");
     assert!(found[0].what.ends_with(": m1"), "{found:#?}");
 }
+
+#[test]
+fn members_with_open_v2_keys_are_named() {
+    let metrics = ["varve_server_v2_open 0", "varve_server_v2_open 1", ""];
+    let mut found = findings(metrics, [Some(1); 3]);
+    found.retain(|it| it.what.contains("v2 keys"));
+    assert!(found.len() == 1 && found[0].weight == Note, "{found:#?}");
+    assert!(found[0].what.ends_with(": m2"), "{found:#?}");
+}

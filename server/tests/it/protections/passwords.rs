@@ -1,7 +1,10 @@
 //! A member that is asked for password authentication serves no data without it.
-use varve_testkit::{CLIENT_PORT, HttpRequest};
+use std::path::Path;
 
-use super::{Settings, accepted, refused};
+use varve_testkit::{CLIENT_PORT, ClusterPermit, HttpRequest, loopback_address};
+
+use super::{Settings, accepted, add_certificate, certs_dir, exchange, refused};
+use crate::commands::Process;
 use crate::harness::{Member, scratch};
 use crate::preflight::expect;
 
@@ -13,7 +16,6 @@ fn any_name_for_password_authentication_requires_it() {
         "ETCD_ROOT_PASSWORD=--auto-tls",
         "ETCD_ROOT_PASWORD=x",
         "ETCD_ROOT_PASSWORD_FILE=/run/x",
-        "ETCD_ROOT_PASWORD_FILE=/run/x",
         "ETCD_ENABLE_AUTH=yes",
         "ETCD_AUTH=true",
         "ETCD_ADMIN_PASSWORD=x",
@@ -44,6 +46,13 @@ fn an_empty_root_password_is_refused_unless_a_file_has_one() {
     refused(blank, "", &["ETCD_ROOT_PASSWORD is empty"]);
     let file = accepted(&format!("{blank} ETCD_ROOT_PASSWORD_FILE=/run/x"), "");
     assert!(file.required_auth.unwrap().has_password());
+
+    let blank = "ETCD_ROOT_PASSWORD_FILE=";
+    refused(blank, "", &["ETCD_ROOT_PASSWORD_FILE is empty"]);
+    let variable = accepted(&format!("{blank} ETCD_ROOT_PASSWORD=x"), "");
+    assert!(variable.required_auth.unwrap().has_password());
+    let open = accepted(&format!("{blank} ALLOW_NONE_AUTHENTICATION=yes"), "");
+    assert!(open.required_auth.is_none());
 }
 
 #[test]
@@ -185,6 +194,71 @@ fn assert_only_root_opens_v2(
     change_guest(r#""revoke":{"kv":{"read":["/*"],"write":["/*"]}}"#);
     assert_eq!(call("GET", "/v2/keys/a", None, "").0, 200);
     assert_eq!(call("PUT", "/v2/keys/a?value=2", None, "").0, 401);
+}
+
+#[test]
+fn roots_certificate_opens_v2_and_the_metrics_show_when_anyone_can() {
+    let (_permit, dir, address) = (ClusterPermit::acquire(), scratch(), loopback_address());
+    let tls = certs_dir(dir.path(), &address.to_string());
+    add_certificate(tls.as_ref(), "root", "root");
+    let start = |more: &str| {
+        let words = format!(
+            "--name=a --certs-dir={tls} --advertise-host={address}:{CLIENT_PORT} --enable-v2 {more}"
+        );
+        let mut command = Settings::new(&words, "").command(dir.path(), &[]);
+        let mut server = Process::run(dir.path(), &mut command);
+        server.wait_for("ready to serve client requests");
+        server
+    };
+    let call = |name: &str, request: &str, body: &str, expected: &str| {
+        let request = format!(
+            "{request} HTTP/1.0\r\nContent-Type: application/json\r\nContent-Length: {}\r\n\r\n{body}",
+            body.len()
+        );
+        let name = Path::new(&tls).join(name);
+        let response = exchange(address, CLIENT_PORT, Some(&name), &request);
+        assert!(response.contains(expected), "{request}: {response}");
+    };
+    let expect_open = |value| call("a", "GET /metrics", "", &format!("_v2_open {value}\n"));
+
+    let server = start("");
+    expect_open(0);
+    for (request, body) in [
+        (
+            "user/add",
+            r#"{"name":"root","options":{"no_password":true}}"#,
+        ),
+        ("user/grant", r#"{"user":"root","role":"root"}"#),
+        ("enable", "{}"),
+    ] {
+        call("a", &format!("POST /v3/auth/{request}"), body, " 200 OK");
+    }
+    call("a", "PUT /v2/keys/k?value=1", "", " 201 Created");
+    expect_open(1);
+    drop(server);
+
+    let server = start("ETCD_ENABLE_AUTH=true");
+    expect_open(0);
+    let v2_root = r#"{"user":"root","password":"x"}"#;
+    for (request, body, status) in [
+        ("GET /v2/keys/k?quorum=true", "", " 200 OK"),
+        ("PUT /v2/auth/users/root", v2_root, " 201 Created"),
+        ("PUT /v2/auth/enable", "", " 200 OK"),
+        ("GET /v2/keys/k", "", " 200 OK"),
+    ] {
+        call("a", request, body, " 401 Unauthorized");
+        call("root", request, body, status);
+    }
+    drop(server);
+
+    // This is the last of doctor's steps.
+    let _server = start("");
+    call("a", "GET /v2/keys/k?quorum=true", "", " 200 OK");
+    expect_open(1);
+    let revoke = r#"{"role":"guest","revoke":{"kv":{"read":["/*"],"write":["/*"]}}}"#;
+    call("root", "PUT /v2/auth/roles/guest", revoke, " 200 OK");
+    call("a", "GET /v2/keys/k", "", " 401 Unauthorized");
+    expect_open(0);
 }
 
 #[test]

@@ -46,10 +46,25 @@ impl Users {
         Err(Answer::error(&Error::new(Code::Unauthorized, REFUSAL, 0)))
     }
 
+    /// Whether either API has authentication, but a caller without a user can read and write every v2 key.
+    pub(in crate::listen::v2) fn admit_strangers(&self) -> bool {
+        if self.core.config().required_auth.is_some() {
+            false
+        } else if self.are_enabled() {
+            self.has_default_guest()
+        } else {
+            self.core.auth().is_enabled()
+        }
+    }
+
+    fn has_default_guest(&self) -> bool {
+        self.role(GUEST).is_ok_and(|guest| guest.has_all_keys())
+    }
+
     /// A member that requires authentication ignores etcd's default guest role, which opens all keys to strangers.
     fn check_guest(&self) -> Result<(), Answer> {
         if let Some(required) = &self.core.config().required_auth
-            && self.role(GUEST).is_ok_and(|guest| guest.has_all_keys())
+            && self.has_default_guest()
         {
             let text = format!(
                 "{REFUSAL}: because of {}, the guest role grants nothing while it has its default permissions to read and write {ALL_KEYS}",
