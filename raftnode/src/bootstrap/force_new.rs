@@ -21,44 +21,15 @@ type Members = BTreeMap<u64, bool>;
 
 impl Bootstrapped {
     /// Makes this member the only one in its cluster, keeping the cluster ID. `own` describes it in case the log
-    /// does not. Returns the IDs of the members that the replay will remove.
+    /// does not. Each removal stores `context`, which applying ignores. Returns the IDs of the members that
+    /// the replay will remove.
     ///
     /// All entries in the WAL become committed. The stored commit index can lag, so later entries may have been
     /// acknowledged to clients.
     ///
     /// # Errors
     /// The WAL could not be written, or a conf change could not be decoded.
-    pub fn force_new_cluster(&mut self, own: &Member) -> Result<BTreeSet<u64>> {
-        self.force_new_cluster_with(own, None)
-    }
-
-    /// Whether [`force_new_cluster`](Self::force_new_cluster) would remove a voter.
-    ///
-    /// # Errors
-    /// A conf change could not be decoded.
-    pub fn has_other_voters(&self) -> Result<bool> {
-        let mut members = self.latest_members()?.into_iter();
-        Ok(members.any(|(id, is_learner)| id != self.node_id && !is_learner))
-    }
-
-    /// The members after the log's last entry.
-    fn latest_members(&self) -> Result<Members> {
-        let mut members = members_of(&self.conf_state);
-        for entry in &self.conf_changes_where(|e| Some(e.index) > self.configured_at) {
-            follow(&mut members, entry).map_err(|source| Error::ConfChange {
-                dir: self.wal_dir.clone(),
-                index: entry.index,
-                source,
-            })?;
-        }
-        Ok(members)
-    }
-
-    /// Like [`force_new_cluster`](Self::force_new_cluster), and stores `context` in each removal. Applying ignores it.
-    ///
-    /// # Errors
-    /// The same.
-    pub fn force_new_cluster_with(
+    pub fn force_new_cluster(
         &mut self,
         own: &Member,
         context: Option<&Bytes>,
@@ -95,6 +66,28 @@ impl Bootstrapped {
         self.log.set_hard_state(state);
         self.hard_state = state;
         Ok(removed)
+    }
+
+    /// Whether [`force_new_cluster`](Self::force_new_cluster) would remove a voter.
+    ///
+    /// # Errors
+    /// A conf change could not be decoded.
+    pub fn has_other_voters(&self) -> Result<bool> {
+        let mut members = self.latest_members()?.into_iter();
+        Ok(members.any(|(id, is_learner)| id != self.node_id && !is_learner))
+    }
+
+    /// The members after the log's last entry.
+    fn latest_members(&self) -> Result<Members> {
+        let mut members = members_of(&self.conf_state);
+        for entry in &self.conf_changes_where(|e| Some(e.index) > self.configured_at) {
+            follow(&mut members, entry).map_err(|source| Error::ConfChange {
+                dir: self.wal_dir.clone(),
+                index: entry.index,
+                source,
+            })?;
+        }
+        Ok(members)
     }
 }
 

@@ -81,7 +81,7 @@ impl ReplicaConfig {
             }
             if !boot.is_unfinished() {
                 forced::record(&fs, &self.dir, &boot).map_err(|error| unusable(error.into()))?;
-                boot.force_new_cluster(&own)?;
+                boot.force_new_cluster(&own, None)?;
                 return Ok(());
             }
         }

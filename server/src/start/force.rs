@@ -70,7 +70,7 @@ pub(super) fn remove_others(
         context = Some(to_json(&intent).into());
     }
     let own = own_member(boot, config)?;
-    let removed = boot.force_new_cluster_with(&own, context.as_ref())?;
+    let removed = boot.force_new_cluster(&own, context.as_ref())?;
     let removed: Vec<String> = removed.iter().map(|id| format!("{id:x}")).collect();
     tracing::warn!(
         local_member_id = %format_args!("{:x}", boot.node_id),

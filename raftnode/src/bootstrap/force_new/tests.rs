@@ -120,7 +120,7 @@ fn the_log_on_disk_keeps_all_that_it_held_and_ends_with_the_removals() {
     drop(boot);
 
     let mut boot = open(&fs, wal, snap, WalOptions::default()).unwrap();
-    let removed = boot.force_new_cluster(&member(1)).unwrap();
+    let removed = boot.force_new_cluster(&member(1), None).unwrap();
     assert_eq!(removed, BTreeSet::from([2, 3]));
     assert_eq!((boot.last_index(), boot.commit_index()), (10, 10));
     drop(boot);
@@ -135,7 +135,10 @@ fn the_log_on_disk_keeps_all_that_it_held_and_ends_with_the_removals() {
         .collect();
     assert_eq!(kinds(&tail), [(REMOVE, 2), (REMOVE, 3)]);
     assert!(
-        again.force_new_cluster(&member(1)).unwrap().is_empty(),
+        again
+            .force_new_cluster(&member(1), None)
+            .unwrap()
+            .is_empty(),
         "once is enough"
     );
     assert_eq!(again.last_index(), 10);

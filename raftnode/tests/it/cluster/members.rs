@@ -128,7 +128,7 @@ fn what_one_member_has_becomes_a_cluster_of_its_own_by_force() {
         world.kill(id);
     }
     let mut boot = open_disk(&world.slots[&2].fs);
-    let removed = boot.force_new_cluster(&description(2)).unwrap();
+    let removed = boot.force_new_cluster(&description(2), None).unwrap();
     assert_eq!(removed.into_iter().collect::<Vec<_>>(), [1, 3]);
     world.run(2, boot).unwrap();
     world.elect();

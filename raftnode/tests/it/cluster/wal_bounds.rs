@@ -178,7 +178,10 @@ fn a_long_wal_is_replayed_without_its_overwritten_entries() {
     let mut boot = open_disk(&world.slots[&1].fs);
     let read: Vec<_> = boot.entries(2..u64::MAX).map(Result::unwrap).collect();
     assert!(read == expected);
-    assert_eq!(boot.force_new_cluster(&description(1)).unwrap(), [7].into());
+    assert_eq!(
+        boot.force_new_cluster(&description(1), None).unwrap(),
+        [7].into()
+    );
     world.run(1, boot).unwrap();
     world.elect();
     world.until("the replay", |world| world.applied(1) > 40);

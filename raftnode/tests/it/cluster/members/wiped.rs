@@ -189,7 +189,7 @@ fn a_forced_member_does_not_abstain() {
         world.kill(id);
     }
     let mut boot = open_disk(&world.slots[&id].fs);
-    boot.force_new_cluster(&description(id)).unwrap();
+    boot.force_new_cluster(&description(id), None).unwrap();
     world.run(id, boot).unwrap();
     assert_eq!(world.elect(), id);
 }
