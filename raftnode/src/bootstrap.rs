@@ -354,6 +354,9 @@ pub fn open_with_durable_state(
         End::Hole(tail) if !options.unsafe_no_fsync => return Err(tail.error().into()),
         End::Torn(tail) | End::Hole(tail) => Some(tail),
     };
+    if !options.unsafe_no_fsync {
+        outline.check_header()?;
+    }
     // A crash explains this tail, but so does a zeroed sector, and then its entries were acknowledged.
     if let Some(tail) = torn_tail.as_ref().filter(|tail| tail.has_commit)
         && has_room_for_copy(fs, wal_dir, options)

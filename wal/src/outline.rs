@@ -16,7 +16,7 @@ pub use self::end::{End, Tail};
 use crate::error::{Error, Result};
 use crate::format::RecordKind;
 use crate::read_only::ReadOnly;
-use crate::records::Record;
+use crate::records::{HEAD_RECORDS, Record};
 use crate::replay::decode_entry;
 
 mod end;
@@ -87,6 +87,8 @@ pub struct Outline {
     superseded: Vec<RangeInclusive<u64>>,
     /// Entries that `--force-new-cluster` dropped. The commit index on disk lags, so they may have been applied.
     dropped: Vec<RangeInclusive<u64>>,
+    /// The newest segment, if it ends before its metadata record.
+    headerless: Option<Arc<Path>>,
 }
 
 impl Outline {
@@ -141,7 +143,23 @@ impl Outline {
                 break;
             }
         }
-        Ok((Arc::clone(records.path()), records.end().offset))
+        let segment = Arc::clone(records.path());
+        if self.has_metadata && records.head_records() < HEAD_RECORDS {
+            self.headerless = Some(Arc::clone(&segment));
+        }
+        Ok((segment, records.end().offset))
+    }
+
+    /// Fails if [`read`](Self::read) found the newest segment emptied. A segment gets its name only once its header is
+    /// synced, so no crash leaves that, unless the writer never synced.
+    pub fn check_header(&self) -> Result<()> {
+        self.headerless.as_ref().map_or(Ok(()), |segment| {
+            Err(Error::Malformed {
+                file: segment.to_path_buf(),
+                offset: 0,
+                what: "the newest segment has lost its header and its entries, which no crash explains",
+            })
+        })
     }
 
     /// Takes the next record.

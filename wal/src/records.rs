@@ -15,6 +15,9 @@ use crate::scan::{BlockId, Frame, LARGE_BYTES, Scan, Step};
 
 mod torn;
 
+/// Every segment begins with the checksum so far and the metadata.
+pub(crate) const HEAD_RECORDS: u64 = 2;
+
 /// One record of a log, whose checksum has been verified.
 #[derive(Clone, Debug)]
 pub struct Record {
@@ -86,7 +89,7 @@ impl Records {
 
     /// How many of the two records that begin every segment the one being read has.
     pub(crate) fn head_records(&self) -> u64 {
-        self.read.min(2)
+        self.read.min(HEAD_RECORDS)
     }
 
     /// The segment being read.

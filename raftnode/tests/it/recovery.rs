@@ -10,7 +10,7 @@ use varve_raftnode::{
     StateMachine,
 };
 use varve_testkit::TIMEOUT;
-use varve_vfs::{DynFs, SimFs};
+use varve_vfs::{DynFs, OpenOptions, SimFs};
 use varve_wal::WalOptions;
 
 use crate::counter::{self, SNAP, WAL};
@@ -122,4 +122,27 @@ fn ignoring_the_initial_conf_change_is_reported() {
     let failure = failures.recv_timeout(TIMEOUT).unwrap();
     assert!(failure.contains("ignored a conf change"), "{failure}");
     node.stop();
+}
+
+#[test]
+fn an_emptied_segment_is_corruption_unless_the_member_never_syncs() {
+    for length in [0, 4096] {
+        let fs = disk(1000);
+        let newest = Path::new(WAL).join("0000000000000001-0000000000000064.wal");
+        let file = fs.open(&newest, OpenOptions::create_new()).unwrap();
+        file.set_len(length).unwrap();
+        drop(file);
+        let open = |unsafe_no_fsync| {
+            let options = WalOptions {
+                segment_size_bytes: 64 << 10,
+                unsafe_no_fsync,
+                ..WalOptions::default()
+            };
+            varve_raftnode::open(&fs, WAL.as_ref(), SNAP.as_ref(), options).map(drop)
+        };
+        let error = open(false).unwrap_err().to_string();
+        assert!(error.contains("has lost its header"), "{error}");
+        assert_eq!(fs.read(&newest).unwrap().len() as u64, length);
+        open(true).unwrap();
+    }
 }

@@ -14,9 +14,8 @@ use super::Appender;
 use crate::dir::Segment;
 use crate::error::{Error, Result};
 use crate::pipeline::Prepared;
+use crate::records::HEAD_RECORDS;
 
-/// Every segment begins with the checksum so far and the metadata.
-const HEAD_RECORDS: u64 = 2;
 /// The most that a record adds to its message: length, type, CRC, field headers and padding.
 const MAX_FRAMING_BYTES: u64 = 48;
 

@@ -92,6 +92,7 @@ fn after_any_power_cut_the_end_is_not_corrupt_and_the_replay_agrees() {
                     End::Torn(tail) => torn_commits += u32::from(tail.has_commit),
                     End::Hole(_) | End::Corrupt(_) => panic!("{case}: {end:?}"),
                 }
+                outline.check_header().expect(&case);
                 assert_replay_agrees(&image, &outline, &case);
             }
             if is_complete {
