@@ -163,6 +163,8 @@ advice! {
         FORCED_AGAIN: "no data has been changed. Remove force-new-cluster from the member's flags, variables or configuration \
             file, and start it again. Only if those members are permanently lost, delete that file instead, which discards the \
             writes that only they have";
+        FORCED_LEARNER: "no data has been changed. Remove force-new-cluster from the member's flags, variables or \
+            configuration file. To create a new cluster from this member's data, run varve recover --alone with its settings";
         FORCED_BESIDE_QUORUM: "no data has been changed. Remove force-new-cluster from the member's flags, variables or \
             configuration file, and start it again. To discard the writes that only those members have, stop them, and \
             delete member/forced in the data directory. To create a separate cluster from a copy of a member, use varve recover --alone";

@@ -34,7 +34,7 @@ impl Repair<'_> {
     /// Returns the URL of a peer that has to respond or stop before this start may continue.
     ///
     /// # Errors
-    /// This start would remove members that have a quorum, or that have joined since the setting was first used.
+    /// This member is a learner, or this start would remove members that have a quorum or that have joined since the setting was first used.
     pub(crate) fn check_force(
         &self,
         network: &dyn Network,
@@ -49,6 +49,11 @@ impl Repair<'_> {
             return Ok(None);
         };
         let members = found.latest_members();
+        // It would tell the voters that they were removed, although they never needed it for a quorum.
+        if members.member(id).is_some_and(|own| own.is_learner) {
+            let what = "force-new-cluster is set, but this member is a learner";
+            return Err(StartError::unrecovered(None, what, advice::FORCED_LEARNER));
+        }
         let others = members.members().filter(|member| member.id != id);
         let others: Vec<_> = others.map(|member| member.peer_urls.clone()).collect();
         if others.is_empty() {

@@ -7,6 +7,7 @@ use serde_json::Value;
 use varve_testkit::{CLIENT_PORT, HttpRequest};
 
 use super::group::{Group, etcd_37, varve, wait_for};
+use super::repair::failed_start;
 use crate::golden::fingerprint;
 use crate::harness::{Program, recover};
 
@@ -192,6 +193,13 @@ fn users_leases_and_v2_keys_survive_a_promotion_and_the_return() {
     group.seats[standby].stop();
     group.ctl(&[0], &["put", "lost", "with the site"]);
     group.seats[0].kill();
+
+    group.seats[standby]
+        .flags
+        .push("--force-new-cluster".into());
+    let output = failed_start(&mut group, standby);
+    assert!(output.contains("run varve recover --alone"), "{output}");
+    group.seats[standby].flags.pop();
 
     recover_alone(&group, standby, &flags);
     group.restart(standby);
