@@ -37,6 +37,7 @@ pub const REPAIR_JOURNAL: &str = "repair";
 /// Files that a repair moved aside.
 pub const QUARANTINE: &str = "corrupt";
 const FORCED: &str = "forced";
+const WAS_FORCED: &str = "was-forced";
 const OVERRIDE: &str = "override";
 const IDENTITY: &str = "identity";
 const JOIN: &str = "join";
@@ -48,12 +49,13 @@ const PROMOTION_RECEIPT: &str = "promotion";
 const PROVENANCE: &str = "recovered";
 const TIMES: &str = "times";
 /// Everything that a member keeps in `member`.
-pub const MEMBER_ENTRIES: [&str; 17] = [
+pub const MEMBER_ENTRIES: [&str; 18] = [
     WAL,
     SNAP,
     REPAIR_JOURNAL,
     QUARANTINE,
     FORCED,
+    WAS_FORCED,
     OVERRIDE,
     IDENTITY,
     JOIN,
@@ -164,6 +166,11 @@ impl DataDir {
     /// Records that every start since an earlier one had `--force-new-cluster`.
     pub fn forced(&self) -> PathBuf {
         self.member().join(FORCED)
+    }
+
+    /// Holds the member's ID if a forced start has begun its history.
+    pub(crate) fn was_forced(&self) -> PathBuf {
+        self.member().join(WAS_FORCED)
     }
 
     /// Records that an operator has kept this member's outvoted data, and lists the members whose data that rejected.

@@ -66,6 +66,10 @@ impl SideFile {
         path: DataDir::provenance,
         policy: Policy::Derived,
     };
+    pub const WAS_FORCED: Self = Self {
+        path: DataDir::was_forced,
+        policy: Policy::Derived,
+    };
     pub const JOIN: Self = Self {
         path: DataDir::join_record,
         policy: Policy::OnlyRecord {

@@ -27,6 +27,7 @@ use varve_state::evidence::{LogScan, Overlap};
 use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};
 use varve_state::recover::Provenance;
+use varve_state::side_file::SideFile;
 use varve_vfs::DynFs;
 use varve_wal::outline::FIRST_TERM;
 
@@ -52,6 +53,8 @@ pub(crate) struct ForkCheck {
     recorder: Arc<Recorder>,
     /// Whether a restore, and not a recovery, created this directory.
     pub(crate) is_from_restore: bool,
+    /// Whether this start was forced.
+    pub(crate) is_forced: bool,
 }
 
 impl ForkCheck {
@@ -79,7 +82,12 @@ impl ForkCheck {
         gate.set_voters(&boot.conf_state.voters);
         let recorder = Arc::new(Recorder::new(fs, dir, recorded));
         let lineage = recorded.2.filter(|_| is_stamped);
-        let restores = RestoreCheck::new(Arc::clone(&recorder), boot, lineage, is_forced)?;
+        let is_recorded = SideFile::WAS_FORCED.read(fs, dir)?.found() == Some(boot.node_id);
+        if is_forced && !boot.is_new && !is_recorded {
+            SideFile::WAS_FORCED.write(fs, dir, &boot.node_id)?;
+        }
+        let was_forced = is_forced || is_recorded;
+        let restores = RestoreCheck::new(Arc::clone(&recorder), boot, lineage, was_forced)?;
         let change = |record: &mut Record| {
             record.1 = state;
             record.set_lineage(restores.lineage_at_start());
@@ -95,6 +103,7 @@ impl ForkCheck {
             restores,
             recorder,
             is_from_restore: Provenance::is_restore(fs, dir, boot.cluster_id),
+            is_forced,
         }))
     }
 
@@ -116,10 +125,6 @@ impl ForkCheck {
     /// Whether to believe the peer `id` that this member was removed.
     pub(crate) fn accepts_removal(&self, id: u64) -> bool {
         self.restores.screen(|screen| screen.accepts_removal(id))
-    }
-
-    pub(crate) fn is_forced(&self) -> bool {
-        self.restores.is_forced
     }
 
     /// Whether `id` has led another history for so long that it must have a quorum.

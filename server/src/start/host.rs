@@ -69,7 +69,7 @@ impl MemberHost {
         // The removals of a forced start may be about to end that leader's quorum.
         let etcd_stops = message.r#type() == MessageType::MsgHeartbeat
             && message.commit > self.node.status().commit;
-        self.leads_alone() && (etcd_stops || !self.fork_check.is_forced())
+        self.leads_alone() && (etcd_stops || !self.fork_check.is_forced)
             || self.fork_check.is_lasting_leader(message.from)
     }
 }
@@ -101,7 +101,7 @@ impl PeerHost for MemberHost {
 
     /// A restore has changed the cluster ID, so the cluster that this member belonged to counts as another one.
     fn watches_foreign(&self) -> bool {
-        self.fork_check.is_from_restore && !self.fork_check.is_forced() && self.leads_alone()
+        self.fork_check.is_from_restore && !self.fork_check.is_forced && self.leads_alone()
     }
 
     fn report_foreign(&self, cluster_id: u64, message: &Message) {

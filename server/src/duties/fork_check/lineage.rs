@@ -16,7 +16,7 @@
 //! | The restored member has committed no request, and the other began empty, or lists it as having run before its first leader | Different |
 //! | A member of unknown lineage has applied a later index or term than a restored member with a quorum | Different |
 //! | The same without that quorum, or the peer does not respond | A restored member waits five election timeouts, logs a warning, and then acts as etcd would |
-//! | A restored member, or one that runs with `--force-new-cluster`, does not list the sender, and has a quorum or is waiting for its second voter to start | Different |
+//! | A member that was restored or forced does not list the sender, and has a quorum or is waiting for its second voter to start | Different |
 //! | None, or the peer is etcd | As etcd |
 //!
 //! A restored member publishes its client URLs only once its WAL has an entry or a snapshot from a leader, so its own
@@ -37,8 +37,6 @@
 //! - A restored member loses the evidence of its restore if it starts without a fingerprint after its first WAL segment
 //!   and the restore's `.snap` file were purged. The latter is enough if etcd began its WAL. A quorum can then outvote
 //!   it, unless its revision is higher.
-//! - Once a forced member has restarted without the flag, an old member that it never listed can overwrite it before its
-//!   second voter has started, or stop it with `updates the unknown member`.
 use varve_state::evidence::LogScan;
 use varve_state::log_check::Lineage;
 

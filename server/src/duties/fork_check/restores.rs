@@ -60,7 +60,8 @@ pub(super) struct RestoreCheck {
     at_start: (Lineage, bool),
     /// Whether the WAL has the whole history so far, but no committed request.
     awaits_request: bool,
-    pub(super) is_forced: bool,
+    /// Whether this start or an earlier one was forced. Members that it never listed can return at any time.
+    was_forced: bool,
     /// The leader of another history that has a quorum, or 0.
     pub(super) lasting_leader: AtomicU64,
 }
@@ -71,7 +72,7 @@ impl RestoreCheck {
         recorder: Arc<Recorder>,
         boot: &Bootstrapped,
         recorded: Option<Lineage>,
-        is_forced: bool,
+        was_forced: bool,
     ) -> Result<Self, varve_raftnode::Error> {
         let read = |depth| LogScan::read(&recorder.fs, &recorder.dir.wal, depth);
         let beginning = read(Depth::Beginning)?;
@@ -88,12 +89,12 @@ impl RestoreCheck {
         let members = (boot.conf_state.voters.iter()).chain(&boot.conf_state.learners);
         let former = members.copied().filter(|_| has_run).collect();
         Ok(Self {
-            screen: Mutex::new(Screen::new(former, lineage.is_restored || is_forced)),
+            screen: Mutex::new(Screen::new(former, lineage.is_restored || was_forced)),
             news: watch::Sender::new(()),
             recorder,
             at_start: (lineage, has_run),
             awaits_request,
-            is_forced,
+            was_forced,
             lasting_leader: AtomicU64::new(0),
         })
     }
@@ -203,7 +204,7 @@ impl RestoreCheck {
         if core.lineage.lock().replace(known) == Some(known) {
             return;
         }
-        self.screen(|screen| screen.holds_all = lineage.is_restored || self.is_forced);
+        self.screen(|screen| screen.holds_all = lineage.is_restored || self.was_forced);
         self.news.send_replace(());
         let recorder = Arc::clone(&self.recorder);
         let write = move || recorder.update(|record| record.set_lineage(lineage));

@@ -362,6 +362,10 @@ fn a_forced_member_does_not_serve_beside_members_that_it_never_listed() {
     group.seats[1].kill();
     group.seats[2].kill();
     group.restart(0);
+    // That lasts without the flag.
+    group.seats[0].stop();
+    group.seats[0].flags.clear();
+    group.restart(0);
     assert_eq!(value(&group, 0, "account"), VALUE);
     add(&mut group);
     let ignored = |group: &Group| group.seats[0].output().matches(IGNORED).count();
