@@ -58,10 +58,14 @@ impl Peers {
         }
         let mut response = match self.identity().check(request.headers()) {
             Err(text) => {
-                if text == CLUSTER_ID_MISMATCH && self.watches_foreign() {
-                    self.foreign_message(request).await;
+                if text == CLUSTER_ID_MISMATCH
+                    && self.watches_foreign()
+                    && let Err(error) = self.foreign_message(request).await
+                {
+                    self.not_received(&error, text)
+                } else {
+                    respond::error(StatusCode::PRECONDITION_FAILED, text)
                 }
-                respond::error(StatusCode::PRECONDITION_FAILED, text)
             }
             Ok(()) => {
                 self.add_sender(&request);
@@ -72,7 +76,7 @@ impl Peers {
         response
     }
 
-    async fn foreign_message<B>(&self, request: Request<B>)
+    async fn foreign_message<B>(&self, request: Request<B>) -> Result<(), ReceiveError>
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
@@ -83,8 +87,9 @@ impl Peers {
             && let Ok(bytes) = body.whole(MAX_MESSAGE_BYTES).await
             && let Ok(message) = Message::decode(bytes)
         {
-            self.report_foreign(cluster_id, &message);
+            return self.report_foreign(cluster_id, &message);
         }
+        Ok(())
     }
 
     async fn message<B>(&self, body: B, remote: Option<IpAddr>) -> Response<PeerBody>

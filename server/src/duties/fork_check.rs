@@ -127,6 +127,12 @@ impl ForkCheck {
         self.restores.screen(|screen| screen.accepts_removal(id))
     }
 
+    /// Records a message of a leader that is known to have another history.
+    pub(crate) fn note_other_leader(&self, id: u64) {
+        self.restores
+            .screen(|screen| screen.other_leader = Some(id));
+    }
+
     /// Whether `id` has led another history for so long that it must have a quorum.
     pub(crate) fn is_lasting_leader(&self, id: u64) -> bool {
         self.restores.lasting_leader.load(Ordering::Relaxed) == id && id != 0

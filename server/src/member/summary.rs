@@ -1,5 +1,5 @@
 //! What a member tells its peers about its history without reading its WAL.
-use varve_raftnode::membership::Member;
+use varve_raftnode::membership::{Cluster, Member};
 
 use super::core::Core;
 use crate::peers::routes::Summary;
@@ -29,4 +29,10 @@ impl Core {
 pub(crate) fn started<'a>(members: impl Iterator<Item = &'a Member>) -> Vec<u64> {
     let started = members.filter(|member| !member.client_urls.is_empty());
     started.map(|member| member.id).collect()
+}
+
+/// Whether the local member was the sole voter, and has added a second one that has not started. It has no quorum then,
+/// but nothing can change without it.
+pub(crate) fn is_growing(cluster: &Cluster) -> bool {
+    cluster.voters().count() == 2 && started(cluster.voters()) == [cluster.local_id]
 }

@@ -15,6 +15,7 @@ use varve_vfs::DynFs;
 use crate::duties::fork_check::ForkCheck;
 use crate::member::copy;
 use crate::member::events::Ending;
+use crate::member::summary::is_growing;
 use crate::observe::metrics::Metrics;
 use crate::peers::callers::{claims_founder, is_from_leader};
 use crate::seeded::RecoveryBug;
@@ -72,15 +73,23 @@ impl MemberHost {
         self.leads_alone() && (etcd_stops || !self.fork_check.is_forced)
             || self.fork_check.is_lasting_leader(message.from)
     }
+
+    /// Stops the sender if it was removed, or this member if the sender leads a second cluster. Returns whether both go on.
+    fn check_sender(&self, message: &Message) -> Result<bool, ReceiveError> {
+        if self.cluster.read().is_removed(message.from) {
+            return Err(ReceiveError::Removed);
+        }
+        let must_stop = self.is_other_leader(message);
+        if must_stop {
+            Ending::OtherLeader(message.from).report(&self.ending);
+        }
+        Ok(!must_stop)
+    }
 }
 
 impl PeerHost for MemberHost {
     fn receive(&self, message: Message) -> Result<(), ReceiveError> {
-        if self.cluster.read().is_removed(message.from) {
-            return Err(ReceiveError::Removed);
-        }
-        if self.is_other_leader(&message) {
-            Ending::OtherLeader(message.from).report(&self.ending);
+        if !self.check_sender(&message)? {
             return Ok(());
         }
         if message.to != self.local_id {
@@ -99,17 +108,21 @@ impl PeerHost for MemberHost {
         self.cluster.read().is_removed(id)
     }
 
-    /// A restore has changed the cluster ID, so the cluster that this member belonged to counts as another one.
+    /// A restore has changed the cluster ID, so the cluster that this member belonged to counts as another one. A member
+    /// that cannot serve is no second cluster: it may be a leftover, or about to adopt the sender's cluster ID.
     fn watches_foreign(&self) -> bool {
-        self.fork_check.is_from_restore && !self.fork_check.is_forced && self.leads_alone()
+        self.fork_check.is_from_restore
+            && (self.node.status().leader != 0 || is_growing(&self.cluster.read()))
     }
 
-    fn report_foreign(&self, cluster_id: u64, message: &Message) {
+    fn report_foreign(&self, cluster_id: u64, message: &Message) -> Result<(), ReceiveError> {
         if claims_founder(self.local_id, cluster_id, Some(message.to))
-            && self.is_other_leader(message)
+            && self.check_sender(message)?
+            && is_from_leader(message)
         {
-            Ending::OtherLeader(message.from).report(&self.ending);
+            self.fork_check.note_other_leader(message.from);
         }
+        Ok(())
     }
 
     fn report_reached(&self, id: u64) {

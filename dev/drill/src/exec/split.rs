@@ -1,4 +1,4 @@
-//! Situations in which two clusters with one ID could serve side by side: check 14.
+//! Situations in which two clusters with a member ID in common could serve side by side: check 14.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -78,7 +78,9 @@ impl World {
         files::delete(&self.members[&name].disk.root)?;
         match replacement {
             Replacement::Snapshot => {
-                self.restore_member(name, (&snapshot, &extent, (Tool::Own, KEEP_IDS)))?;
+                // Other programs recognize their cluster only by its ID.
+                let bump = KEEP_IDS.filter(|_| !self.is_under_test(name));
+                self.restore_member(name, (&snapshot, &extent, (Tool::Own, bump)))?;
             }
             Replacement::Archive => self.member(name).config.archive = founder.archive,
             Replacement::Empty => {}
@@ -133,20 +135,15 @@ impl World {
         self.save_snapshot(name).map_err(skip)?;
         let (snapshot, extent) = self.snapshots[&self.members[&name].cluster].clone();
         self.write_keys(name, LATER_WRITES);
-        let old_id = self.cluster_id(name);
         self.stop_all(&self.cluster_of(name)?, Shutdown::Kill)?;
         self.rebuild(
             &[name],
             Pace::AtOnce,
             false,
-            Some((&snapshot, &extent, (Tool::Own, KEEP_IDS))),
+            Some((&snapshot, &extent, (Tool::Own, None))),
         )?;
         self.force(name, false, Others::Stopped)?;
         self.require_service(&[name], DEADLINE, "a restored member was forced")?;
-        require(
-            old_id.is_some() && old_id == self.cluster_id(name),
-            "the restore has another cluster ID",
-        )?;
 
         self.left_out = Some(others[0]);
         self.launch_all(&others)?;

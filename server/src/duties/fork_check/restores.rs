@@ -28,7 +28,7 @@ use super::record::Recorder;
 use super::screen::Screen;
 use crate::duties::logs;
 use crate::member::core::Core;
-use crate::member::summary::started;
+use crate::member::summary::is_growing;
 use crate::peers::routes::{self, SummaryRequest};
 use crate::runtime::spawn_blocking;
 use crate::seeded::RecoveryBug;
@@ -350,10 +350,10 @@ impl RestoreCheck {
         }
         let is_current = core.has_leader() && core.has_quorum().await;
         let cluster = core.cluster().read();
-        // A sole voter loses its quorum when it adds a second one, but nothing can change until that one has started.
-        let is_growing = cluster.voters().count() == 2
-            && started(cluster.voters()).into_iter().eq([cluster.local_id]);
-        if (is_current || is_growing) && cluster.member(id).is_none() && !cluster.is_removed(id) {
+        if (is_current || is_growing(&cluster))
+            && cluster.member(id).is_none()
+            && !cluster.is_removed(id)
+        {
             Relation::Different
         } else {
             Relation::Doubtful

@@ -21,7 +21,7 @@ use varve_state::recover::Provenance;
 use varve_state::side_file::SideFile;
 
 pub(crate) use self::quorum::Asker;
-use self::quorum::Responses;
+use self::quorum::{Origin, Responses};
 use super::Repair;
 use super::survey::{Network, Response};
 use crate::seeded::RecoveryBug;
@@ -64,14 +64,18 @@ impl Repair<'_> {
             .cloned()
             .chain(self.peers_of(&found))
             .collect::<Vec<_>>();
-        let restore_id =
-            Provenance::read(&self.fs, &self.dir, cluster_id).and_then(|it| it.restore_id);
-        let mut responses = Responses::collect(network, (cluster_id, restore_id), peers.clone());
+        let own = Origin {
+            cluster_id,
+            restore_id: Provenance::read(&self.fs, &self.dir, cluster_id)
+                .and_then(|it| it.restore_id),
+            is_restore: Provenance::is_restore(&self.fs, &self.dir, cluster_id),
+        };
+        let mut responses = Responses::collect(network, own, peers.clone());
         let is_undecided = responses.quorum_without(id, asker).is_none()
             && responses.starting(network, &others).is_none();
         if asker == Asker::Member && is_undecided && responses.has_running() {
             network.pause(REMOVAL_TIME);
-            responses = Responses::collect(network, (cluster_id, restore_id), peers);
+            responses = Responses::collect(network, own, peers);
         }
         // A member that knows of its removal has left in order, so forcing it is deliberate.
         let is_exempt = members.is_removed(id) || RecoveryBug::ForceBesideRemover.is_enabled();

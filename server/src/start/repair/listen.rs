@@ -11,7 +11,7 @@
 //!
 //! While it runs, a sole voter stops at any message of another leader, before a comparison of histories can drop that
 //! message. A forced member does so only where etcd would, because its removals may end that leader's quorum. Any
-//! member stops once another history with its cluster ID has kept a leader for longer than one without a quorum could last.
+//! member stops once another history that addresses it has kept a leader for longer than one without a quorum could last.
 use std::time::Duration;
 
 use varve_raftnode::membership::{Member, cluster_id};
@@ -129,6 +129,7 @@ impl Repair<'_> {
                     return false;
                 };
                 match leader.history.as_ref().map(|it| case.compare(it)) {
+                    _ if Some(leader.cluster_id) != case.found.cluster_id() => false,
                     Some(Match::Same | Match::Behind) => true,
                     Some(Match::Different) => false,
                     // A leader that began with a snapshot has no entry to compare. The running member checks its lineage.

@@ -183,6 +183,15 @@ fn a_founder_that_started_during_a_partition_stops_until_it_is_forced() {
 
 #[test]
 fn a_restored_founder_that_has_grown_again_stops_when_the_old_cluster_returns() {
+    grown_founder_meets_old_cluster(&[]);
+}
+
+#[test]
+fn a_grown_founder_also_stops_if_its_restore_kept_the_cluster_id() {
+    grown_founder_meets_old_cluster(&["--bump-revision=0"]);
+}
+
+fn grown_founder_meets_old_cluster(restore_flags: &[&str]) {
     let mut group = cluster(1, &FLAGS);
     grow(&mut group, &binary());
     let backup = save(&group);
@@ -202,7 +211,7 @@ fn a_restored_founder_that_has_grown_again_stops_when_the_old_cluster_returns() 
         &group.seats[0].data_dir
     ));
     assert_refuses(&mut group, &[], HAS_OTHERS);
-    restore_founder(&group, &backup, &["--bump-revision=0"]);
+    restore_founder(&group, &backup, restore_flags);
     start_founder(&mut group, &[]);
     join(&mut group, 0);
     join(&mut group, 0);
@@ -287,7 +296,6 @@ fn rewind(group: &mut Group, flag: &str, token: &str) {
         "restore",
         &flag.replace("--archive", "--from"),
         &format!("--initial-cluster-token={token}"),
-        "--bump-revision=0",
         "--name=m0",
         &format!("--initial-cluster={}", group.initial_cluster(&[0])),
         &format!(

@@ -5,8 +5,8 @@ use serde_json::Value;
 use varve_testkit::Signal;
 
 use super::group::{Group, wait_for};
-use super::operator::{copy_dir, restore, save, value, wait_logged, wipe};
-use super::repair::{VALUE, cluster};
+use super::operator::{copy_dir, restore, restore_with, save, value, wait_logged, wipe};
+use super::repair::{VALUE, cluster, failed_start};
 use crate::harness::binary;
 
 const ALL: [usize; 3] = [0, 1, 2];
@@ -312,6 +312,30 @@ fn members_that_a_forced_restore_has_removed_stop() {
         group.start_all();
         group.equal_hashes();
     }
+}
+
+#[test]
+fn a_forced_restore_with_a_new_cluster_id_never_serves_beside_the_old_members() {
+    let mut group = cluster(3, &FLAGS);
+    let backup = save(&group);
+    restore_with(&mut group, 0, &backup, &[]);
+    group.ctl_at_last(&[1], &["put", "account", "later"]);
+    group.seats[0].flags = vec!["--force-new-cluster".into()];
+    let output = failed_start(&mut group, 0);
+    assert!(output.contains("are running with a quorum"), "{output}");
+
+    group.seats[1].kill();
+    group.seats[2].kill();
+    std::fs::remove_file(group.seats[0].data_dir.join("member/forced")).unwrap();
+    group.restart(0);
+    for seat in [1, 2] {
+        group.start(seat, &ALL, "new");
+    }
+    for seat in [1, 2] {
+        group.seats[seat].wait_end();
+        assert!(group.seats[seat].output().contains("permanently removed"));
+    }
+    assert_eq!(value(&group, 0, "account"), VALUE);
 }
 
 #[test]

@@ -30,6 +30,11 @@ pub(super) fn save(group: &Group) -> PathBuf {
 
 /// Restores with the token and the addresses of the running cluster, so with the same IDs.
 pub(super) fn restore(group: &mut Group, seat: usize, backup: &Path) {
+    restore_with(group, seat, backup, &["--bump-revision=0"]);
+}
+
+/// Without `flags`, only the member IDs stay the same.
+pub(super) fn restore_with(group: &mut Group, seat: usize, backup: &Path, flags: &[&str]) {
     wipe(group, seat);
     let members: Vec<_> = (0..group.seats.len()).collect();
     let seat = &group.seats[seat];
@@ -38,12 +43,11 @@ pub(super) fn restore(group: &mut Group, seat: usize, backup: &Path) {
         "restore",
         backup.to_str().unwrap(),
         "--initial-cluster-token=tkn",
-        "--bump-revision=0",
         &format!("--name={}", seat.name),
         &format!("--initial-cluster={}", group.initial_cluster(&members)),
         &format!("--initial-advertise-peer-urls={}", seat.peer_url()),
     ];
-    assert!(utl(&args, &seat.data_dir));
+    assert!(utl(&[&args[..], flags].concat(), &seat.data_dir));
 }
 
 pub(super) fn value(group: &Group, seat: usize, key: &str) -> String {
@@ -252,7 +256,7 @@ fn a_restored_member_that_lost_its_database_gets_the_restored_keys_back() {
     let mut group = cluster(3, &["--backend=btree"]);
     let backup = save(&group);
     for seat in ALL {
-        restore(&mut group, seat, &backup);
+        restore_with(&mut group, seat, &backup, &[]);
     }
     group.start_all();
     group.seats[2].stop();
@@ -269,7 +273,7 @@ fn empty_members_get_the_database_of_a_restored_one() {
     let backup = save(&group);
     wipe(&mut group, 1);
     wipe(&mut group, 2);
-    restore(&mut group, 0, &backup);
+    restore_with(&mut group, 0, &backup, &[]);
     group.start_all();
     for seat in ALL {
         assert_eq!(value(&group, seat, "account"), VALUE);

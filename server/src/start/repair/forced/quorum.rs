@@ -16,24 +16,26 @@ pub(crate) enum Asker {
     Preflight,
 }
 
+/// What identifies the forced member's cluster.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Origin {
+    pub(super) cluster_id: u64,
+    pub(super) restore_id: Option<u64>,
+    pub(super) is_restore: bool,
+}
+
 /// The responses of a cluster's members, each with the URLs that were asked.
 pub(super) struct Responses {
-    cluster_id: u64,
-    restore_id: Option<u64>,
+    own: Origin,
     /// `None` for a peer that accepts connections, but has not responded.
     all: Vec<(Vec<String>, Option<Response>)>,
 }
 
 impl Responses {
     /// Asks `peers`, and then the other members that those list.
-    pub(super) fn collect(
-        network: &dyn Network,
-        (cluster_id, restore_id): (u64, Option<u64>),
-        peers: Vec<Vec<String>>,
-    ) -> Self {
+    pub(super) fn collect(network: &dyn Network, own: Origin, peers: Vec<Vec<String>>) -> Self {
         let mut responses = Self {
-            cluster_id,
-            restore_id,
+            own,
             all: Vec::new(),
         };
         responses.ask(network, peers);
@@ -115,7 +117,8 @@ impl Responses {
     /// Members that were restored separately are one cluster, even before they have agreed on its ID.
     fn is_own_cluster(&self, cluster_id: u64, provenance: Option<Provenance>) -> bool {
         let restore_id = provenance.and_then(|it| it.restore_id);
-        cluster_id == self.cluster_id || restore_id.is_some() && restore_id == self.restore_id
+        cluster_id == self.own.cluster_id
+            || restore_id.is_some() && restore_id == self.own.restore_id
     }
 
     fn as_running<'a>(&self, response: &'a Response) -> Option<&'a Reached> {
@@ -123,8 +126,9 @@ impl Responses {
             return None;
         };
         let provenance = peer.history.as_ref().and_then(|it| it.provenance);
-        self.is_own_cluster(peer.cluster_id, provenance)
-            .then_some(peer)
+        // The cluster from before a restore has another ID, but the force would stop its members too.
+        let is_former = self.own.is_restore && peer.listed.is_some();
+        (is_former || self.is_own_cluster(peer.cluster_id, provenance)).then_some(peer)
     }
 
     fn running(&self) -> impl Iterator<Item = &Reached> {
@@ -139,6 +143,9 @@ impl Responses {
             .is_some_and(|response| match response {
                 Response::Early(Early::HasLog(starting)) => {
                     self.is_own_cluster(starting.cluster_id, starting.provenance)
+                        || self
+                            .running()
+                            .any(|it| it.cluster_id == starting.cluster_id)
                 }
                 other => self.as_running(other).is_some(),
             })
