@@ -51,7 +51,7 @@ impl Repair<'_> {
         let members = found.latest_members();
         // It would tell the voters that they were removed, although they never needed it for a quorum.
         if members.member(id).is_some_and(|own| own.is_learner) {
-            let what = "force-new-cluster is set, but this member is a learner";
+            let what = "force-new-cluster is set, but this member is a learner".to_owned();
             return Err(StartError::unrecovered(None, what, advice::FORCED_LEARNER));
         }
         let others = members.members().filter(|member| member.id != id);
