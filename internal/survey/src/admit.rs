@@ -7,6 +7,7 @@ use varve_diagnosis::failure::{Cause, Failure};
 
 use crate::probe;
 use crate::roster::Roster;
+use crate::route::Route;
 use crate::survey::Survey;
 use crate::transport::Reply;
 use crate::urls::address;
@@ -18,41 +19,49 @@ pub(crate) const TIMED_OUT: &str =
 pub(crate) const ONLY_LOOPBACK: &str = "it advertises only loopback URLs, which may lead to another cluster from here; add it to --endpoints";
 const UNIDENTIFIED: &str = "the server at its client URL does not identify itself; if it is this member, add the URL to --endpoints";
 pub(crate) const BESIDE_TWIN: &str = "another member's URL leads to a different cluster with the same IDs, so its URL may too; add it to --endpoints";
-pub(crate) const OUT_OF_STEP: &str = "its commit index does not match the endpoint's, so it may be in a different cluster with the same IDs; add it to --endpoints";
 
 /// The outcome of an anonymous probe of a URL.
 #[derive(Debug)]
-pub struct Admission {
+pub(crate) struct Admission<T> {
     /// The IDs of the server there, if it revealed them. The cluster ID is 0 if they come from etcd's metrics.
-    pub sender: Option<ResponseHeader>,
-    /// Whether the URL may receive credentials, and its responses may be used.
-    pub verdict: Result<(), Failure>,
+    pub(crate) sender: Option<ResponseHeader>,
+    pub(crate) verdict: Result<T, Failure>,
 }
 
 impl Survey<'_> {
-    /// Decides whether `url` may receive credentials. Every request with credentials to an advertised URL must follow this.
+    /// Decides whether `url` may receive credentials, for requests that change nothing.
     ///
     /// The user's endpoints always may. Another URL may if its server identifies itself as one of the roster's members,
-    /// unless it is a loopback URL of a host that is behind a tunnel, or the cluster has or may have a twin.
-    pub async fn admit(&self, url: &str, roster: &Roster) -> Admission {
+    /// unless it is a loopback URL of a host that is behind a tunnel, or the members' URLs lead to a twin.
+    pub async fn admit(&self, url: &str, roster: &Roster) -> Result<Route, Failure> {
+        Box::pin(self.admission(url, roster)).await.verdict
+    }
+
+    pub(crate) async fn admission(&self, url: &str, roster: &Roster) -> Admission<Route> {
         if self.is_endpoint(url) {
             return Admission {
                 sender: None,
-                verdict: Ok(()),
+                verdict: Ok(Route::endpoint(url)),
             };
         }
-        let mut admission = self.inspect(url, roster).await;
-        if admission.verdict.is_ok() && !roster.may_follow(url) {
-            admission.verdict = Err(Failure::new(Cause::OutOfReach, ONLY_LOOPBACK));
-        } else if admission.verdict.is_ok() && roster.has_twin {
-            admission.verdict = Err(Failure::new(Cause::OutOfReach, BESIDE_TWIN));
-        } else if admission.verdict.is_ok()
-            && let Some(endpoint) = &roster.unverified
-            && !Box::pin(self.is_in_step(endpoint, url)).await
-        {
-            admission.verdict = Err(Failure::new(Cause::OutOfReach, OUT_OF_STEP));
+        let Admission { sender, verdict } = self.inspect(url, roster).await;
+        let verdict = match verdict {
+            Ok(()) => self.check_origin(url, roster).await,
+            Err(why) => Err(why),
+        };
+        Admission { sender, verdict }
+    }
+
+    /// Rejects a server that has a member's IDs, but whose cluster is or is likely to be a twin.
+    async fn check_origin(&self, url: &str, roster: &Roster) -> Result<Route, Failure> {
+        let comparison = self.comparison(roster).await;
+        if !roster.may_follow(url) {
+            return Err(Failure::new(Cause::OutOfReach, ONLY_LOOPBACK));
         }
-        admission
+        if comparison.has_twin {
+            return Err(Failure::new(Cause::OutOfReach, BESIDE_TWIN));
+        }
+        Ok(Route::admitted(url, comparison.is_confirmed))
     }
 
     pub(crate) fn is_endpoint(&self, url: &str) -> bool {
@@ -60,7 +69,7 @@ impl Survey<'_> {
     }
 
     /// Compares the IDs of the server at `url` with the roster.
-    pub(crate) async fn inspect(&self, url: &str, roster: &Roster) -> Admission {
+    pub(crate) async fn inspect(&self, url: &str, roster: &Roster) -> Admission<()> {
         let sender = Box::pin(self.identify_anonymously(url)).await;
         // A gRPC proxy lists itself, without an ID, instead of the members.
         let is_proxied = roster.list.members.iter().any(|it| it.id == 0);
@@ -151,7 +160,7 @@ pub(crate) fn timed_out() -> Failure {
 }
 
 /// The ID of the member that these metrics describe.
-pub fn server_id(metrics: &Metrics) -> Option<u64> {
+pub(crate) fn server_id(metrics: &Metrics) -> Option<u64> {
     let id = metrics.values_of("etcd_server_id", "server_id").pop_first();
     u64::from_str_radix(&id?, 16).ok()
 }

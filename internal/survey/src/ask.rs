@@ -14,6 +14,7 @@ use varve_diagnosis::reports::for_member;
 
 use crate::admit::{ONLY_LOOPBACK, TIMED_OUT};
 use crate::roster::{Identity, Roster};
+use crate::route::Route;
 use crate::survey::{Preference, Survey};
 use crate::transport::HttpError;
 use crate::urls::{address, advertises, is_local, usable_urls};
@@ -31,6 +32,8 @@ pub struct Response<T> {
     pub id: Option<NonZeroU64>,
     pub url: String,
     pub report: Result<T, HttpError>,
+    /// Where the report came from.
+    route: Option<Route>,
 }
 
 /// The outcome of querying several members.
@@ -45,6 +48,7 @@ pub struct Responses<T> {
 /// A report, with the evidence of its origin.
 struct Fetched<T> {
     report: T,
+    route: Route,
     sender: Option<ResponseHeader>,
     /// The member list at the same URL. Empty if the URL serves only HTTP, or leads to a learner.
     list: MemberListResponse,
@@ -83,6 +87,7 @@ impl Survey<'_> {
             if new.is_empty() {
                 break;
             }
+            Box::pin(self.compare_routes(&roster)).await;
             let attempts = join_all(new.iter().map(|it| self.ask_member(&roster, it, path))).await;
             for (member, attempt) in new.iter().zip(attempts) {
                 responses.push(Response {
@@ -110,13 +115,14 @@ impl Survey<'_> {
     ) -> Result<T, Vec<(String, HttpError)>> {
         let mut errors = Vec::new();
         // Only the endpoints are known to lead to the intended cluster, so they come first.
-        let mut requests: FuturesUnordered<_> = (self.endpoints.iter())
-            .map(|url| async move { (url, self.report(url, 0, path).await) })
+        let routes = self.endpoint_routes();
+        let mut requests: FuturesUnordered<_> = (routes.iter())
+            .map(|route| async move { (route, self.report(route, 0, path).await) })
             .collect();
-        while let Some((url, outcome)) = requests.next().await {
+        while let Some((route, outcome)) = requests.next().await {
             match outcome {
                 Ok((report, _)) => return Ok(report),
-                Err(error) => errors.push((url.clone(), error)),
+                Err(error) => errors.push((route.url().to_owned(), error)),
             }
         }
         let roster = self.roster().await;
@@ -143,7 +149,9 @@ impl Survey<'_> {
         path: &str,
     ) -> Result<T, HttpError> {
         let id = earlier.id.map_or(0, NonZeroU64::get);
-        Ok(self.report(&earlier.url, id, path).await?.0)
+        let route = earlier.route.as_ref();
+        let route = route.ok_or_else(|| (None, "the earlier request failed".to_owned()))?;
+        Ok(self.report(route, id, path).await?.0)
     }
 
     async fn ask_endpoints_in<T: DeserializeOwned>(
@@ -151,7 +159,8 @@ impl Survey<'_> {
         mut roster: Roster,
         path: &str,
     ) -> Responses<T> {
-        let outcomes = join_all(self.endpoints.iter().map(|url| self.fetch(url, 0, path))).await;
+        let routes = self.endpoint_routes();
+        let outcomes = join_all(routes.iter().map(|route| self.fetch(route, 0, path))).await;
         let (mut responses, mut warnings) = (Vec::<Response<T>>::new(), Vec::new());
         for attempt in self.endpoints.iter().cloned().zip(outcomes) {
             let new = accept(&mut roster, 0, attempt);
@@ -236,26 +245,25 @@ impl Survey<'_> {
         if roster.has_timed_out(url) {
             return Err((None, TIMED_OUT.to_owned()));
         }
-        let admission = Box::pin(self.admit(url, roster)).await;
-        admission
-            .verdict
-            .map_err(|why| (None, plain(&why.text).to_owned()))?;
-        verify(roster, self.fetch(url, id, path).await?)
+        let route = self.admit(url, roster).await;
+        let route = route.map_err(|why| (None, plain(&why.text).to_owned()))?;
+        verify(roster, self.fetch(&route, id, path).await?)
     }
 
     async fn fetch<T: DeserializeOwned>(
         &self,
-        url: &str,
+        route: &Route,
         id: u64,
         path: &str,
     ) -> Result<Fetched<T>, HttpError> {
-        let (report, sender) = self.report(url, id, path).await?;
-        let list = match self.connect(url).await {
+        let (report, sender) = self.report(route, id, path).await?;
+        let list = match self.connect(route).await {
             Ok(clients) => clients.member_list().await.unwrap_or_default(),
             Err(_) => MemberListResponse::default(),
         };
         Ok(Fetched {
             report,
+            route: route.clone(),
             sender,
             list,
         })
@@ -265,13 +273,13 @@ impl Survey<'_> {
     /// it to other members.
     async fn report<T: DeserializeOwned>(
         &self,
-        url: &str,
+        route: &Route,
         id: u64,
         path: &str,
     ) -> Result<(T, Option<ResponseHeader>), HttpError> {
         let (path, mut attempts) = (for_member(path, id), 1);
         let reply = loop {
-            match self.transport.report(url, &path).await {
+            match self.transport.report(route, &path).await {
                 Err((Some(MISDIRECTED_REQUEST), _)) if attempts < MAX_ATTEMPTS => attempts += 1,
                 outcome => break outcome?,
             }
@@ -318,6 +326,7 @@ fn verify<T>(roster: &Roster, fetched: Fetched<T>) -> Result<Fetched<T>, HttpErr
 
 /// Adds the member list that came with a report to the roster. `id` is the requested member's, or 0.
 fn accept<T>(roster: &mut Roster, mut id: u64, (url, outcome): Attempt<T>) -> Response<T> {
+    let mut route = None;
     let report = outcome.and_then(|fetched| {
         let sender = fetched.sender.unwrap_or_default();
         roster.adopt(sender).map_err(|why| (None, why))?;
@@ -325,6 +334,7 @@ fn accept<T>(roster: &mut Roster, mut id: u64, (url, outcome): Attempt<T>) -> Re
         if id == 0 {
             id = sender.member_id;
         }
+        route = Some(fetched.route);
         Ok(fetched.report)
     });
     Response {
@@ -332,6 +342,7 @@ fn accept<T>(roster: &mut Roster, mut id: u64, (url, outcome): Attempt<T>) -> Re
         id: NonZeroU64::new(id),
         url,
         report,
+        route,
     }
 }
 

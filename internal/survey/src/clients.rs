@@ -2,6 +2,8 @@
 use varve_client::proto::etcdserverpb::{MemberListRequest, MemberListResponse};
 use varve_client::{Client, Code, Error};
 
+use crate::route::Route;
+
 /// Two clients for the same endpoints.
 #[derive(Clone, Debug)]
 pub struct Clients {
@@ -11,11 +13,10 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// The clients for one URL. Fails as [`Client::at`] does.
-    pub fn at(&self, url: &str) -> Result<Self, Error> {
+    pub(crate) fn at(&self, route: &Route) -> Result<Self, Error> {
         Ok(Self {
-            anonymous: self.anonymous.at(url)?,
-            user: self.user.at(url)?,
+            anonymous: route.client(&self.anonymous)?,
+            user: route.client(&self.user)?,
         })
     }
 

@@ -6,8 +6,7 @@
 //! Both follow these rules:
 //!
 //! 1. An endpoint that leads to a member, such as a forwarded port, takes precedence over the member's client URLs.
-//! 2. A URL that is not an endpoint receives credentials only after its server has identified itself: see
-//!    [`Survey::admit`].
+//! 2. Credentials go only to a [`Route`]. Every route but an endpoint comes from [`Survey::admit`].
 //! 3. If the user chose TLS, no request goes to a plaintext URL that is not an endpoint.
 //! 4. A response counts only if it comes from the intended member of the intended cluster.
 //! 5. A member that does not respond stays in the result, with the cause.
@@ -17,19 +16,21 @@
 mod admit;
 mod ask;
 mod clients;
+mod login;
 mod members;
 pub mod probe;
 mod roster;
+mod route;
+pub mod servers;
 mod survey;
 mod transport;
 mod twins;
 pub mod urls;
 
-pub use admit::{Admission, server_id};
 pub use ask::{Response, Responses};
 pub use clients::Clients;
 pub use members::Seen;
 pub use roster::{Identity, Roster};
+pub use route::Route;
 pub use survey::{Preference, Survey};
 pub use transport::{HttpError, Reply, Transport};
-pub use twins::Process;

@@ -2,8 +2,8 @@
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
-use varve_client::Error;
 use varve_client::proto::etcdserverpb::{Member, MemberListResponse, StatusResponse};
+use varve_client::{Client, Error};
 use varve_diagnosis::failure::{Cause, Failure, plain};
 use varve_diagnosis::{Examined, Metrics, is_quorum_loss_unproven, name_of};
 
@@ -11,6 +11,7 @@ use crate::admit::{check_sender, timed_out};
 use crate::clients::Clients;
 use crate::probe::{self, proves_quorum, request_failure};
 use crate::roster::Roster;
+use crate::route::Route;
 use crate::survey::{Preference, Survey};
 use crate::transport::Reply;
 use crate::twins::{Process, twin};
@@ -20,8 +21,10 @@ use crate::urls::{address, advertises, is_in_process, is_local, is_shared, own_u
 #[derive(Debug)]
 pub struct Seen {
     pub member: Member,
-    /// Where to send its requests. Empty if it has no usable URL.
+    /// Where it was examined. Empty if it has no usable URL.
     pub url: String,
+    /// Where to send its requests. `None` unless `url` may receive credentials.
+    pub route: Option<Route>,
     /// Why its client URLs failed, if `url` is an endpoint instead, or that one of them leads to another cluster.
     pub bypassed: Option<Failure>,
     pub status: Result<StatusResponse, Failure>,
@@ -35,6 +38,11 @@ pub struct Seen {
 impl Seen {
     pub fn name(&self) -> String {
         name_of(&self.member)
+    }
+
+    /// A client for the member that has the credentials of `client`, if it has a route.
+    pub fn client(&self, client: &Client) -> Option<Client> {
+        self.route.as_ref()?.client(client).ok()
     }
 
     pub fn examined(&self) -> Examined<'_> {
@@ -62,6 +70,7 @@ impl Seen {
 #[derive(Clone)]
 struct Sample {
     url: String,
+    route: Option<Route>,
     status: Result<(StatusResponse, Duration), Failure>,
     reply: Result<Reply, String>,
 }
@@ -70,6 +79,7 @@ impl Sample {
     fn failed(url: &str, why: Failure) -> Self {
         Self {
             url: url.to_owned(),
+            route: None,
             reply: Err(why.to_string()),
             status: Err(why),
         }
@@ -99,6 +109,7 @@ impl Sample {
         Seen {
             member: member.clone(),
             url: self.url,
+            route: self.route,
             bypassed: None,
             round_trip: round_trip.filter(|_| status.is_ok()),
             status,
@@ -115,10 +126,10 @@ impl Sample {
 impl Survey<'_> {
     /// Gets the status and the metrics of every member of `list`, concurrently and in its order.
     pub async fn members(&self, list: &MemberListResponse) -> Vec<Seen> {
-        let endpoints = self.endpoints.iter();
-        let samples = join_all(endpoints.map(|url| self.sample(url, self.clients_at(url)))).await;
-        let mut roster = roster_of(list, &samples);
-        Box::pin(self.compare_routes(&mut roster)).await;
+        let routes = self.endpoint_routes();
+        let samples = join_all(routes.iter().map(|it| self.sample(it, self.clients_at(it)))).await;
+        let roster = roster_of(list, &samples);
+        Box::pin(self.compare_routes(&roster)).await;
         let members = list.members.iter();
         let mut seen = join_all(members.map(|it| self.member(it, &roster, &samples))).await;
         Box::pin(self.confirm_quorum_loss(&mut seen)).await;
@@ -286,34 +297,41 @@ impl Survey<'_> {
 
     /// Connects without logging in.
     async fn dial(&self, url: &str) -> Result<(), Failure> {
-        let client = self.clients.anonymous.at(url);
+        let client = self.prober.at(url);
         let client = client.map_err(|it| request_failure(&it))?;
         probe::connect(&client, self.timeouts.connect).await
     }
 
     async fn sample_advertised(&self, url: &str, roster: &Roster) -> Sample {
-        if self.is_endpoint(url) {
-            return self.sample(url, self.clients.at(url)).await;
-        }
-        let (dialed, admission) = join(self.dial(url), self.admit(url, roster)).await;
-        let is_admitted = admission.verdict.is_ok();
-        let Err(why) = first_failure(dialed, admission.verdict) else {
-            return self.sample(url, self.clients.at(url)).await;
+        let dial = async {
+            if self.is_endpoint(url) {
+                return Ok(());
+            }
+            self.dial(url).await
+        };
+        let (dialed, verdict) = join(dial, self.admit(url, roster)).await;
+        let route = verdict.as_ref().ok().cloned();
+        let why = match first_failure(dialed, verdict) {
+            Ok(route) => return self.sample(&route, self.clients.at(&route)).await,
+            Err(why) => why,
         };
         let mut sample = Sample::failed(url, why);
-        if is_admitted {
+        if let Some(route) = &route {
             // The URL may serve only HTTP.
-            sample.reply = self.transport.metrics(url).await;
+            sample.reply = self.transport.metrics(route).await;
         }
-        sample
+        Sample { route, ..sample }
     }
 
-    /// Sends the user's credentials to `url`.
-    async fn sample(&self, url: &str, clients: Result<Clients, Error>) -> Sample {
-        let (status, reply) =
-            join(Box::pin(self.status(clients)), self.transport.metrics(url)).await;
+    async fn sample(&self, route: &Route, clients: Result<Clients, Error>) -> Sample {
+        let (status, reply) = join(
+            Box::pin(self.status(clients)),
+            self.transport.metrics(route),
+        )
+        .await;
         Sample {
-            url: url.to_owned(),
+            url: route.url().to_owned(),
+            route: Some(route.clone()),
             status,
             reply,
         }
@@ -339,7 +357,10 @@ fn rank(cause: Cause) -> (bool, bool) {
 }
 
 /// A dial's error has the more precise cause, unless the probe has found another server.
-fn first_failure(dialed: Result<(), Failure>, verdict: Result<(), Failure>) -> Result<(), Failure> {
+fn first_failure<T>(
+    dialed: Result<(), Failure>,
+    verdict: Result<T, Failure>,
+) -> Result<T, Failure> {
     match verdict {
         Err(why) if why.cause.is_other_server() => Err(why),
         verdict => dialed.and(verdict),
@@ -353,6 +374,10 @@ fn roster_of(list: &MemberListResponse, samples: &[Sample]) -> Roster {
     for sample in samples {
         let mut members = list.members.iter();
         let url = sample.url.clone();
+        let is_late = |why: &Failure| why.cause == Cause::TimedOut;
+        if sample.status.as_ref().is_err_and(is_late) && sample.reply.is_err() {
+            roster.timed_out.push(url.clone());
+        }
         match members.find(|it| sample.is_from(it, roster.cluster_id())) {
             Some(member) => roster.add_route(url, member.id),
             None => roster.add_endpoint(url, Err("it returned no member's status".to_owned())),

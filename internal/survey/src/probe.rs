@@ -39,7 +39,7 @@ pub(crate) async fn connect(client: &Client, timeout: Duration) -> Result<(), Fa
 }
 
 /// Gets the status at the client's only endpoint.
-pub async fn status(client: &Client, timeouts: Timeouts) -> Result<StatusResponse, Failure> {
+pub(crate) async fn status(client: &Client, timeouts: Timeouts) -> Result<StatusResponse, Failure> {
     connect(client, timeouts.connect).await?;
     let client = client.clone().with_timeout(timeouts.status);
     let response = Box::pin(client.status(StatusRequest {})).await;
@@ -118,6 +118,6 @@ pub fn transport_cause(error: &(dyn StdError + 'static)) -> Cause {
 }
 
 /// Interprets the outcome of a linearizable read. Servers check permissions after they have confirmed the quorum.
-pub fn proves_quorum(error: Option<Error>) -> bool {
+pub(crate) fn proves_quorum(error: Option<Error>) -> bool {
     error.is_none_or(|it| it.code() == Some(Code::PermissionDenied))
 }

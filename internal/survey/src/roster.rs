@@ -2,12 +2,14 @@
 use std::num::NonZeroU64;
 
 use futures_util::future::{join, join_all};
+use tokio::sync::OnceCell;
 use varve_client::Code;
 use varve_client::proto::etcdserverpb::{
     Member, MemberListResponse, ResponseHeader, StatusRequest,
 };
 use varve_diagnosis::failure::{Cause, Failure};
 
+use crate::route::Route;
 use crate::survey::Survey;
 use crate::urls::{address, advertises, is_local, is_on_this_host, is_shared};
 
@@ -26,6 +28,17 @@ impl Identity {
     }
 }
 
+/// What the endpoints show about the servers at their members' client URLs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Comparison {
+    /// An endpoint is its member's client URL, or leads to the same process.
+    pub(crate) is_confirmed: bool,
+    /// A member's client URL leads to another process with its ID.
+    pub(crate) has_twin: bool,
+    /// A member's loopback URL leads to the same process as its endpoint.
+    pub(crate) reaches_loopback: bool,
+}
+
 /// The members that any list has, in the cluster of the first response that named one.
 #[derive(Debug, Default)]
 pub struct Roster {
@@ -39,12 +52,9 @@ pub struct Roster {
     unidentified: Vec<(String, String)>,
     /// The unidentified endpoints that accepted no request in time.
     pub(crate) timed_out: Vec<String>,
-    /// Whether a member's URL leads to another process with its IDs.
-    pub(crate) has_twin: bool,
-    /// An endpoint whose member's URL could not be compared with it, if no other endpoint vouches for the URLs.
-    pub(crate) unverified: Option<String>,
-    /// Whether a member's loopback URL leads to the same process as its endpoint.
-    pub(crate) reaches_loopback: bool,
+    pub(crate) comparison: OnceCell<Comparison>,
+    /// Whether the server at a client URL has received an entry that the endpoints committed.
+    pub(crate) shares_log: OnceCell<bool>,
 }
 
 impl Roster {
@@ -85,7 +95,7 @@ impl Roster {
     }
 
     /// Accounts for an endpoint, with its member list or the reason why it has not identified itself.
-    pub fn add_endpoint(&mut self, url: String, list: Result<MemberListResponse, String>) {
+    pub(crate) fn add_endpoint(&mut self, url: String, list: Result<MemberListResponse, String>) {
         let list = match list {
             Ok(list) => list,
             Err(error) => return self.unidentified.push((url, error)),
@@ -111,8 +121,13 @@ impl Roster {
     }
 
     /// Whether an endpoint leads to member `id`.
-    pub fn has_endpoint_of(&self, id: u64) -> bool {
+    pub(crate) fn has_endpoint_of(&self, id: u64) -> bool {
         self.endpoints.iter().any(|(_, own)| *own == id)
+    }
+
+    /// Whether the endpoint `url` has shown that it is in this cluster.
+    pub(crate) fn is_identified(&self, url: &str) -> bool {
+        self.endpoints.iter().any(|(own, _)| own == url)
     }
 
     pub(crate) fn has_timed_out(&self, url: &str) -> bool {
@@ -134,7 +149,7 @@ impl Roster {
 
     /// Whether an endpoint shows that the members' loopback URLs refer to this host.
     pub(crate) fn is_on_this_host(&self) -> bool {
-        self.reaches_loopback
+        self.comparison.get().is_some_and(|it| it.reaches_loopback)
             || self.list.members.iter().any(|member| {
                 let unidentified = self.unidentified.iter().map(|(url, _)| url);
                 let mut endpoints = unidentified.chain(self.endpoints_of(member));
@@ -164,23 +179,22 @@ impl Survey<'_> {
     pub async fn roster(&self) -> Roster {
         let mut roster = Roster::default();
         self.add_endpoints(&mut roster).await;
-        Box::pin(self.compare_routes(&mut roster)).await;
+        Box::pin(self.compare_routes(&roster)).await;
         roster
     }
 
-    /// The roster of the cluster that has `list`, for a command that uses every client URL, even of a member that an
-    /// endpoint reaches.
-    pub async fn roster_for_all_urls(&self, list: MemberListResponse) -> Roster {
+    /// Like [`Self::roster`], for the cluster that has `list`.
+    pub async fn roster_with(&self, list: MemberListResponse) -> Roster {
         let mut roster = Roster::default();
         roster.list.header = list.header.filter(|it| it.cluster_id != 0);
         roster.list.members = list.members;
         self.add_endpoints(&mut roster).await;
-        Box::pin(self.compare_all_routes(&mut roster)).await;
         roster
     }
 
     async fn add_endpoints(&self, roster: &mut Roster) {
-        let lists = join_all(self.endpoints.iter().map(|url| self.identify(url))).await;
+        let routes = self.endpoint_routes();
+        let lists = join_all(routes.iter().map(|route| self.identify(route))).await;
         for (url, list) in self.endpoints.iter().zip(lists) {
             if list.as_ref().is_err_and(|it| it.cause == Cause::TimedOut) {
                 roster.timed_out.push(url.clone());
@@ -189,12 +203,12 @@ impl Survey<'_> {
         }
     }
 
-    /// The member list at `url`, which may be empty, with a header that names the cluster.
+    /// The member list at `route`, which may be empty, with a header that names the cluster.
     ///
     /// The failure is a timeout only if an HTTP request also timed out, because a login times out without quorum.
-    async fn identify(&self, url: &str) -> Result<MemberListResponse, Failure> {
-        let sender = self.sender(url, self.timeouts.dial);
-        match join(Box::pin(self.identify_over_grpc(url)), sender).await {
+    async fn identify(&self, route: &Route) -> Result<MemberListResponse, Failure> {
+        let sender = self.sender(route.url(), self.timeouts.dial);
+        match join(Box::pin(self.identify_over_grpc(route)), sender).await {
             (Ok(list), _) => Ok(list),
             (Err(error), Err(timeout)) => Err(Failure::new(timeout.cause, error)),
             (Err(error), Ok(None)) => Err(Failure::new(Cause::Unknown, error)),
@@ -205,8 +219,8 @@ impl Survey<'_> {
         }
     }
 
-    async fn identify_over_grpc(&self, url: &str) -> Result<MemberListResponse, String> {
-        let clients = self.connect(url).await?;
+    async fn identify_over_grpc(&self, route: &Route) -> Result<MemberListResponse, String> {
+        let clients = self.connect(route).await?;
         let mut list = match clients.member_list().await {
             Err(error) if error.code() == Some(Code::DeadlineExceeded) => {
                 return Err(error.to_string());

@@ -6,6 +6,7 @@ use varve_client::{Client, Error};
 
 use crate::clients::Clients;
 use crate::probe::{Timeouts, connect};
+use crate::route::Route;
 use crate::transport::Transport;
 
 /// How the endpoints and the client URLs are used.
@@ -63,6 +64,12 @@ impl Survey<'_> {
         Box::pin(self.clients.user.member_list(MemberListRequest::default())).await
     }
 
+    /// The routes to the endpoints, in their order.
+    pub fn endpoint_routes(&self) -> Vec<Route> {
+        let endpoints = self.endpoints.iter();
+        endpoints.map(|url| Route::endpoint(url)).collect()
+    }
+
     /// The endpoint of [`Preference::Connection`].
     pub(crate) fn connection(&self) -> Option<&String> {
         let first = self.endpoints.first();
@@ -70,16 +77,16 @@ impl Survey<'_> {
     }
 
     /// The clients for an endpoint. Another member that advertises the connection's URL needs its own connection.
-    pub(crate) fn clients_at(&self, url: &str) -> Result<Clients, Error> {
-        if self.connection().is_some_and(|it| it == url) {
+    pub(crate) fn clients_at(&self, route: &Route) -> Result<Clients, Error> {
+        if self.connection().is_some_and(|it| it == route.url()) {
             return Ok(self.clients.clone());
         }
-        self.clients.at(url)
+        self.clients.at(route)
     }
 
     /// Unlike a request, this does not wait for a server that is down.
-    pub(crate) async fn connect(&self, url: &str) -> Result<Clients, String> {
-        let clients = self.clients_at(url).map_err(|error| error.to_string())?;
+    pub(crate) async fn connect(&self, route: &Route) -> Result<Clients, String> {
+        let clients = self.clients_at(route).map_err(|error| error.to_string())?;
         let connected = connect(&clients.anonymous, self.timeouts.connect).await;
         connected.map_err(|failure| failure.text)?;
         Ok(clients)

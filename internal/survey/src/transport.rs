@@ -6,6 +6,8 @@ use serde::de::DeserializeOwned;
 use varve_client::proto::etcdserverpb::ResponseHeader;
 use varve_diagnosis::reports::{CLUSTER_ID_HEADER, MEMBER_ID_HEADER};
 
+use crate::route::Route;
+
 /// The HTTP status, if the server responded, and the reason for the failure.
 pub type HttpError = (Option<u16>, String);
 
@@ -58,11 +60,14 @@ pub trait Transport: Sync {
     fn requires_tls(&self) -> bool;
 
     /// Gets the metrics in Prometheus' text format.
-    fn metrics<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Reply, String>>;
+    fn metrics<'a>(&'a self, route: &'a Route) -> BoxFuture<'a, Result<Reply, String>>;
 
     /// Gets a `/varve/` report with the user's credentials. `path` includes the query.
-    fn report<'a>(&'a self, url: &'a str, path: &'a str)
-    -> BoxFuture<'a, Result<Reply, HttpError>>;
+    fn report<'a>(
+        &'a self,
+        route: &'a Route,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Reply, HttpError>>;
 
     /// Gets `path` without a password or token. Returns the response whatever its status, or `None` if there is none.
     fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> BoxFuture<'a, Option<Reply>>;

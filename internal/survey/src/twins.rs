@@ -1,31 +1,34 @@
-//! Tells a cluster from its twin: a separate cluster that has the same flags, and therefore the same IDs.
-use std::time::Duration;
-
-use futures_util::future::{join, join_all};
+//! Tells a cluster from its twin: a copy, a second restore or a cluster with the same flags, which has the same IDs.
+//!
+//! Behind a tunnel, the members' client URLs may lead to a twin. The start time of the endpoint's process proves or
+//! disproves that. If it is unknown, reads proceed, because a member without quorum can offer no other proof. A change
+//! requires that an entry committed through the endpoints arrives at a client URL.
+use futures_util::future::join_all;
+use varve_client::Client;
+use varve_client::proto::etcdserverpb::{AlarmRequest, StatusRequest};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::failure::{Cause, Failure};
 
 use crate::admit::{leads_to, server_id};
-use crate::roster::Roster;
+use crate::probe::proves_quorum;
+use crate::roster::{Comparison, Roster};
+use crate::route::Route;
 use crate::survey::Survey;
-use crate::urls::{address, advertises, is_in_process, is_local, own_urls};
+use crate::urls::{address, is_in_process, is_local, own_urls};
 
-const COMMIT_INDEX: &str = "etcd_server_proposals_committed_total";
-/// How often, and after what pause, a member's commit index is read until it has caught up with another's.
-const CATCH_UP_ATTEMPTS: usize = 15;
-const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+const UNCONFIRMED: &str = "no client URL is confirmed to lead to the endpoint's cluster rather than a clone with the same IDs; add it to --endpoints";
 
 /// One run of a member's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Process {
-    pub member_id: u64,
+pub(crate) struct Process {
+    pub(crate) member_id: u64,
     /// The bits of its start time.
     start: u64,
 }
 
 impl Process {
     /// The process that has these metrics, if they show it.
-    pub fn of(metrics: &Metrics) -> Option<Self> {
+    pub(crate) fn of(metrics: &Metrics) -> Option<Self> {
         Some(Self {
             member_id: server_id(metrics)?,
             start: metrics.sum("process_start_time_seconds")?.to_bits(),
@@ -33,7 +36,7 @@ impl Process {
     }
 
     /// Whether two responses come from one process. `None` unless both are known to have the same member ID.
-    pub fn is_same(a: Option<Self>, b: Option<Self>) -> Option<bool> {
+    pub(crate) fn is_same(a: Option<Self>, b: Option<Self>) -> Option<bool> {
         let (a, b) = a.zip(b)?;
         (a.member_id == b.member_id).then_some(a.start == b.start)
     }
@@ -46,85 +49,138 @@ pub(crate) fn twin() -> Failure {
     )
 }
 
+/// Whether `endpoint` is one of a member's `urls`, and no tunnel. A tunnel can have the port of a loopback URL.
+fn is_direct(endpoint: &str, urls: &[&String]) -> bool {
+    urls.iter().any(|url| address(url) == address(endpoint))
+        && (!is_local(endpoint) || urls.iter().all(|url| is_local(url)))
+}
+
 impl Survey<'_> {
-    /// Learns what the advertised URLs mean from here, by comparing each endpoint with the URLs of its member.
+    /// Like [`Self::admit`], for a request that changes something: it also fails unless a twin is ruled out.
     ///
-    /// That only matters if some member has no endpoint. It sends no credentials.
-    pub async fn compare_routes(&self, roster: &mut Roster) {
+    /// `spare` has the user's credentials, but not the survey's token. Otherwise, each request to a twin would log in
+    /// again, and advance its log.
+    pub async fn admit_change(
+        &self,
+        url: &str,
+        roster: &Roster,
+        spare: &Client,
+    ) -> Result<Route, Failure> {
+        let route = self.admit(url, roster).await?;
+        let check = || Box::pin(self.shares_log(roster, spare));
+        if route.is_confirmed() || *roster.shares_log.get_or_init(check).await {
+            return Ok(Route::admitted(url, true));
+        }
+        Err(Failure::new(Cause::OutOfReach, UNCONFIRMED))
+    }
+
+    /// Compares the endpoints with the client URLs now, if some member has no endpoint.
+    pub(crate) async fn compare_routes(&self, roster: &Roster) {
         let members = &roster.list.members;
         if !members.iter().all(|it| roster.has_endpoint_of(it.id)) {
-            self.compare_all_routes(roster).await;
+            self.comparison(roster).await;
         }
     }
 
-    pub(crate) async fn compare_all_routes(&self, roster: &mut Roster) {
-        let (members, mut comparisons) = (&roster.list.members, Vec::new());
-        let mut is_verified = false;
-        for member in members {
-            let endpoints = roster.endpoints_of(member);
-            let Some(&endpoint) = endpoints.first().filter(|it| !is_in_process(it)) else {
-                continue;
-            };
-            is_verified |= advertises(member, endpoint);
+    /// Compares each endpoint with the URLs of its member, once per roster. Sends no credentials.
+    pub(crate) async fn comparison(&self, roster: &Roster) -> Comparison {
+        let compare = || Box::pin(self.compare_endpoints(roster));
+        *roster.comparison.get_or_init(compare).await
+    }
+
+    async fn compare_endpoints(&self, roster: &Roster) -> Comparison {
+        let mut comparisons = Vec::new();
+        for endpoint in &self.endpoints {
+            let is_rejected = roster.rejected.iter().any(|(url, _)| url == endpoint);
+            if !is_rejected && !is_in_process(endpoint) && !roster.has_timed_out(endpoint) {
+                comparisons.push(self.compare(endpoint, roster));
+            }
+        }
+        let all = join_all(comparisons).await;
+        Comparison {
+            is_confirmed: all.iter().any(|it| it.is_confirmed),
+            has_twin: all.iter().any(|it| it.has_twin),
+            reaches_loopback: all.iter().any(|it| it.reaches_loopback),
+        }
+    }
+
+    async fn compare(&self, endpoint: &str, roster: &Roster) -> Comparison {
+        let (members, requires_tls) = (&roster.list.members, self.transport.requires_tls());
+        let urls_of = |member| own_urls(member, members, requires_tls).unwrap_or_default();
+        let mut comparison = Comparison::default();
+        let direct = members
+            .iter()
+            .map(urls_of)
+            .find(|urls| is_direct(endpoint, urls));
+        if let Some(urls) = &direct {
+            comparison.is_confirmed = roster.is_identified(endpoint);
+            if is_local(endpoint) || !urls.iter().any(|url| is_local(url)) {
+                return comparison;
+            }
+        }
+        // The metrics name the member, because a load balancer may pass each request to another one.
+        let Some(ours) = self.process_at(endpoint).await else {
+            return comparison;
+        };
+        let member = members.iter().find(|it| it.id == ours.member_id);
+        let mut urls = member.map_or_default(urls_of);
+        // A twin at a spare loopback URL says nothing about the members' other URLs.
+        let main = urls.iter().copied().min_by_key(|url| is_local(url));
+        let main = main.filter(|_| direct.is_none());
+        urls.retain(|&url| Some(url) == main || is_local(url));
+        let processes = join_all(urls.iter().map(|url| self.process_at(url))).await;
+        for (url, theirs) in urls.into_iter().zip(processes) {
+            let is_same = Process::is_same(Some(ours), theirs);
+            comparison.reaches_loopback |= is_local(url) && is_same == Some(true);
+            if Some(url) == main {
+                comparison.is_confirmed = is_same == Some(true);
+                comparison.has_twin = is_same == Some(false);
+            }
+        }
+        comparison
+    }
+
+    async fn process_at(&self, url: &str) -> Option<Process> {
+        Process::of(&self.public_metrics(url).await.ok()?)
+    }
+
+    /// Whether any voter's client URL follows the endpoints' log. The URLs take turns, because a login advances the log.
+    async fn shares_log(&self, roster: &Roster, spare: &Client) -> bool {
+        let members = &roster.list.members;
+        for member in members.iter().filter(|it| !it.is_learner) {
             let urls = own_urls(member, members, self.transport.requires_tls());
-            for (at, url) in urls.unwrap_or_default().into_iter().enumerate() {
-                let is_replaced = at == 0 && !advertises(member, endpoint);
-                // A twin at another loopback URL says nothing about the members' other URLs.
-                if is_replaced || is_local(url) && address(url) != address(endpoint) {
-                    comparisons.push(async move {
-                        let is_same = self.compare(endpoint, url).await;
-                        (endpoint.clone(), is_same, is_replaced, is_local(url))
-                    });
+            for url in urls.unwrap_or_default() {
+                if !self.is_endpoint(url)
+                    && let Ok(route) = self.admit(url, roster).await
+                    && let Ok(theirs) = route.client(spare)
+                    && Box::pin(follows(&theirs, &self.clients.user)).await == Some(true)
+                {
+                    return true;
                 }
             }
         }
-        let outcomes = join_all(comparisons).await;
-        let mut unverified = None;
-        for (endpoint, is_same, is_replaced, is_loopback) in outcomes {
-            let Some(is_same) = is_same else {
-                unverified = unverified.or(is_replaced.then_some(endpoint));
-                continue;
-            };
-            is_verified |= is_same;
-            roster.has_twin |= !is_same && is_replaced;
-            roster.reaches_loopback |= is_same && is_loopback;
-        }
-        roster.unverified = unverified.filter(|_| !is_verified);
+        false
     }
+}
 
-    /// Whether each server reaches the other's commit index, as the members of one cluster do.
-    ///
-    /// An endpoint that serves no metrics allows no comparison, and passes.
-    pub(crate) async fn is_in_step(&self, endpoint: &str, url: &str) -> bool {
-        let Ok(metrics) = self.public_metrics(endpoint).await else {
-            return false;
-        };
-        let Some(ours) = metrics.sum(COMMIT_INDEX) else {
-            return true;
-        };
-        let Some(theirs) = self.catch_up(url, ours).await else {
-            return false;
-        };
-        theirs <= ours || self.catch_up(endpoint, theirs).await.is_some()
-    }
+/// Commits an entry through `ours`. Returns whether the commit index at `theirs` advances to it, without passing ours.
+async fn follows(theirs: &Client, ours: &Client) -> Option<bool> {
+    let before = commit_index(theirs).await?;
+    // Listing the alarms takes an entry, changes nothing, and works during a NOSPACE alarm.
+    Box::pin(ours.alarm(AlarmRequest::default())).await.ok()?;
+    let entry = commit_index(ours).await?;
+    let after = commit_index(theirs).await?;
+    let latest = commit_index(ours).await?;
+    Some(before < entry && (entry..=latest).contains(&after))
+}
 
-    /// The commit index at `url`, if it soon reaches `target`.
-    async fn catch_up(&self, url: &str, target: f64) -> Option<f64> {
-        for _ in 0..CATCH_UP_ATTEMPTS {
-            let index = self.public_metrics(url).await.ok()?.sum(COMMIT_INDEX)?;
-            if index >= target {
-                return Some(index);
-            }
-            tokio::time::sleep(CATCH_UP_PAUSE).await;
-        }
-        None
+/// The commit index after a linearizable read, which makes a follower catch up.
+async fn commit_index(client: &Client) -> Option<u64> {
+    if !proves_quorum(Box::pin(client.get("health")).await.err()) {
+        return None;
     }
-
-    /// Whether both lead to one process.
-    async fn compare(&self, endpoint: &str, url: &str) -> Option<bool> {
-        let (ours, theirs) = join(self.public_metrics(endpoint), self.public_metrics(url)).await;
-        Process::is_same(Process::of(&ours.ok()?), Process::of(&theirs.ok()?))
-    }
+    let status = Box::pin(client.status(StatusRequest {})).await;
+    Some(status.ok()?.raft_index)
 }
 
 #[cfg(test)]

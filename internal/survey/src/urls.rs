@@ -46,7 +46,7 @@ pub(crate) fn usable_urls<'a>(
 /// The URLs for requests that cannot name their member. They include shared URLs only if the member has no others.
 ///
 /// Fails if `requires_tls` and the member advertises only plaintext URLs.
-pub fn own_urls<'a>(
+pub(crate) fn own_urls<'a>(
     member: &'a Member,
     members: &[Member],
     requires_tls: bool,

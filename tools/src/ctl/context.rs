@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use varve_client::{Client, Code, Error, Status};
 use varve_survey::probe::Timeouts;
+use varve_survey::urls::address;
 use varve_survey::{Clients, Preference, Survey, Transport};
 
 use super::failure::{Exit, Failure, TIMEOUT_HINT};
@@ -56,6 +57,21 @@ impl Context {
         Ok(connect(&config)?.with_timeout(self.global.command_timeout))
     }
 
+    pub(crate) fn is_endpoint(&self, url: &str) -> bool {
+        let endpoints = &self.global.endpoints;
+        endpoints.iter().any(|it| address(it) == address(url))
+    }
+
+    /// A client for one of `--endpoints` that has the credentials of `client`. Any other URL needs a `Route`.
+    #[expect(clippy::disallowed_methods, reason = "the user chose the URL")]
+    pub(crate) fn at_endpoint(&self, client: &Client, url: &str) -> Result<Client, Error> {
+        if !self.is_endpoint(url) {
+            let text = format!("{url} is not in --endpoints");
+            return Err(Status::new(Code::FailedPrecondition, text).into());
+        }
+        client.at(url)
+    }
+
     /// A survey of the cluster at `--endpoints`, which logs in through `client`.
     pub(crate) fn survey<'a>(
         &self,
@@ -76,7 +92,7 @@ impl Context {
         })
     }
 
-    pub(crate) fn probe_timeouts(&self) -> Timeouts {
+    fn probe_timeouts(&self) -> Timeouts {
         let connect = self.global.command_timeout;
         let status = STATUS_TIMEOUT.max(self.global.dial_timeout).min(connect);
         let dial = self.global.dial_timeout.min(connect);

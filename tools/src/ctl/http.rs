@@ -11,7 +11,7 @@ use varve_client::{Code, Endpoint, Method, TlsPolicy};
 use varve_diagnosis::failure::{Cause, Failure as Failed};
 use varve_rpc::fetch::{FetchError, send_once};
 use varve_survey::probe::transport_cause;
-use varve_survey::{HttpError, Reply, Transport};
+use varve_survey::{HttpError, Reply, Route, Transport};
 
 use super::failure::{Failure, words};
 use super::line::global::{Global, connect};
@@ -83,8 +83,8 @@ impl Http {
         Ok(self.send(endpoint, path, token).await?.body)
     }
 
-    async fn get_authenticated(&self, endpoint: &str, path: &str) -> Result<Reply, HttpError> {
-        let global = &self.global;
+    async fn get_authenticated(&self, route: &Route, path: &str) -> Result<Reply, HttpError> {
+        let (global, endpoint) = (&self.global, route.url());
         if !global.auth_jwt_token.is_empty() {
             return self
                 .send(endpoint, path, Some(&global.auth_jwt_token))
@@ -202,11 +202,11 @@ impl Transport for Http {
     }
 
     /// A URL that serves only gRPC has the metrics as a report, which needs credentials.
-    fn metrics<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Reply, String>> {
+    fn metrics<'a>(&'a self, route: &'a Route) -> BoxFuture<'a, Result<Reply, String>> {
         Box::pin(async move {
-            match self.send(url, "/metrics", None).await {
+            match self.send(route.url(), "/metrics", None).await {
                 Err((Some(404), reason)) if reason.contains(HTTP_URLS_FLAG) => {
-                    let reply = self.get_authenticated(url, "/varve/metrics").await;
+                    let reply = self.get_authenticated(route, "/varve/metrics").await;
                     let mut reply = reply
                         .map_err(|(_, cause)| format!("{reason} (/varve/metrics: {cause})"))?;
                     reply.body = reply.json().map_err(|_| reason)?;
@@ -219,10 +219,10 @@ impl Transport for Http {
 
     fn report<'a>(
         &'a self,
-        url: &'a str,
+        route: &'a Route,
         path: &'a str,
     ) -> BoxFuture<'a, Result<Reply, HttpError>> {
-        Box::pin(async move { self.get_authenticated(url, path).await.map_err(explain) })
+        Box::pin(async move { self.get_authenticated(route, path).await.map_err(explain) })
     }
 
     fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> BoxFuture<'a, Option<Reply>> {

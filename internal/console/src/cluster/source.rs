@@ -25,8 +25,8 @@ pub trait Source: Send + Sync + 'static {
         Box::pin(async move { Err((404, format!("{path} is not available"))) })
     }
 
-    /// Like [`Source::report`], from another member. `url` is a client URL from the member list, or one of
-    /// [`Source::endpoints`]. Status 502 means that there was no response. The default returns status 501.
+    /// Like [`Source::report`], from another member. `url` must come from a
+    /// [`Route`](varve_survey::Route). Status 502 means that there was no response. The default returns status 501.
     fn member_report<'a>(
         &'a self,
         url: &'a str,

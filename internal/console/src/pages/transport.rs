@@ -4,7 +4,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use varve_survey::probe::Timeouts;
 use varve_survey::urls::address;
-use varve_survey::{Clients, HttpError, Preference, Reply, Survey, Transport};
+use varve_survey::{Clients, HttpError, Preference, Reply, Route, Survey, Transport};
 
 use crate::site::Site;
 use crate::web::failure::Failure;
@@ -66,26 +66,27 @@ impl Transport for VisitTransport<'_> {
     }
 
     /// Other members, and a URL that serves only gRPC, have the metrics as a report.
-    fn metrics<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Reply, String>> {
+    fn metrics<'a>(&'a self, route: &'a Route) -> BoxFuture<'a, Result<Reply, String>> {
         Box::pin(async move {
-            if self.is_connected(url)
+            if self.is_connected(route.url())
                 && let Ok(text) = self.site.source.metrics().await
             {
                 return Ok(Reply::new(text));
             }
-            let reply = self.report(url, "/varve/metrics").await;
+            let reply = self.report(route, "/varve/metrics").await;
             let text = reply.and_then(|reply| reply.json());
             text.map(Reply::new).map_err(|(_, reason)| reason)
         })
     }
 
+    #[expect(clippy::disallowed_methods, reason = "the URL comes from a `Route`")]
     fn report<'a>(
         &'a self,
-        url: &'a str,
+        route: &'a Route,
         path: &'a str,
     ) -> BoxFuture<'a, Result<Reply, HttpError>> {
         Box::pin(async move {
-            let source = &self.site.source;
+            let (source, url) = (&self.site.source, route.url());
             let body = if self.is_connected(url) {
                 source.report(path, self.token).await
             } else {
@@ -99,10 +100,16 @@ impl Transport for VisitTransport<'_> {
     }
 
     fn probe<'a>(&'a self, url: &'a str, path: &'a str) -> BoxFuture<'a, Option<Reply>> {
-        // The connection serves gRPC, and may be in-process.
-        if self.is_connected(url) {
-            return Box::pin(std::future::ready(None));
+        let source = &self.site.source;
+        if !self.is_connected(url) {
+            return source.probe(url, path);
         }
-        self.site.source.probe(url, path)
+        // The connection may be in-process. Its metrics need no credentials, and gRPC reveals its IDs.
+        Box::pin(async move {
+            match path {
+                "/metrics" => source.metrics().await.ok().map(Reply::new),
+                _ => None,
+            }
+        })
     }
 }

@@ -1,21 +1,21 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
+use varve_client::Config;
 use varve_client::proto::etcdserverpb::{Member, MemberListResponse, ResponseHeader};
-use varve_client::{Client, Config};
 
 use super::*;
-use crate::admit::{BESIDE_TWIN, OUT_OF_STEP};
+use crate::admit::BESIDE_TWIN;
 use crate::probe::Timeouts;
 use crate::{Clients, HttpError, Preference, Reply, Transport};
 
 const TUNNEL: &str = "http://tunnel.invalid:2379";
 const URLS: [&str; 2] = ["http://a.invalid:2379", "http://b.invalid:2379"];
 
-/// Members 1 and 2 at [`URLS`], whose start time and commit index are 2, and a member 1 at [`TUNNEL`].
+/// Members 1 and 2 at [`URLS`], whose start time is 2, and a server at [`TUNNEL`].
 struct Servers {
-    /// The start time and the commit index at the tunnel.
-    tunnel: u32,
+    /// The member ID and the start time in the tunnel's metrics.
+    tunnel: Option<(u64, u32)>,
     is_first_url_down: bool,
 }
 
@@ -24,33 +24,36 @@ impl Transport for Servers {
         false
     }
 
-    fn metrics<'a>(&'a self, url: &'a str) -> BoxFuture<'a, Result<Reply, String>> {
-        panic!("sent credentials to {url}")
+    fn metrics<'a>(&'a self, route: &'a Route) -> BoxFuture<'a, Result<Reply, String>> {
+        panic!("sent credentials to {route:?}")
     }
 
-    fn report<'a>(&'a self, url: &'a str, _: &'a str) -> BoxFuture<'a, Result<Reply, HttpError>> {
-        panic!("sent credentials to {url}")
+    fn report<'a>(
+        &'a self,
+        route: &'a Route,
+        _: &'a str,
+    ) -> BoxFuture<'a, Result<Reply, HttpError>> {
+        panic!("sent credentials to {route:?}")
     }
 
     fn probe<'a>(&'a self, url: &'a str, _: &'a str) -> BoxFuture<'a, Option<Reply>> {
-        if self.is_first_url_down && url == URLS[0] {
-            return Box::pin(std::future::ready(None));
-        }
-        let id = if url == URLS[1] { 2 } else { 1 };
-        let start = if url == TUNNEL { self.tunnel } else { 2 };
-        let metrics = format!(
-            "etcd_server_id{{server_id=\"{id}\"}} 1\nprocess_start_time_seconds {start}\n{COMMIT_INDEX} {start}\n"
-        );
-        Box::pin(std::future::ready(Some(Reply::new(metrics))))
+        let process = match URLS.iter().position(|it| *it == url) {
+            None => self.tunnel,
+            Some(0) => (!self.is_first_url_down).then_some((1, 2)),
+            Some(_) => Some((2, 2)),
+        };
+        let reply = process.map(|(id, start)| {
+            Reply::new(format!(
+                "etcd_server_id{{server_id=\"{id}\"}} 1\nprocess_start_time_seconds {start}\n"
+            ))
+        });
+        Box::pin(std::future::ready(reply))
     }
 }
 
-/// Whether the URL of member 2, which no endpoint reaches, may receive credentials.
-async fn verdict(tunnel: u32, is_first_url_down: bool) -> Result<(), String> {
-    let servers = Servers {
-        tunnel,
-        is_first_url_down,
-    };
+/// Whether the route to member 2 is confirmed, or why there is none. The tunnel has sent the member list of member 1,
+/// unless `is_login_rejected`.
+async fn verdict(servers: Servers, is_login_rejected: bool) -> Result<bool, String> {
     // It never connects, because every server identifies itself over HTTP.
     let client = Client::new(&Config::new([TUNNEL])).unwrap();
     let survey = Survey {
@@ -78,22 +81,40 @@ async fn verdict(tunnel: u32, is_first_url_down: bool) -> Result<(), String> {
         members: (1..).zip(URLS).map(member).collect(),
     };
     let mut roster = Roster::default();
-    roster.add_endpoint(TUNNEL.to_owned(), Ok(list));
-    survey.compare_routes(&mut roster).await;
-    let admission = survey.admit(URLS[1], &roster).await;
-    admission.verdict.map_err(|why| why.text)
+    roster.add(list.clone()).unwrap();
+    let list = (!is_login_rejected).then_some(list);
+    roster.add_endpoint(TUNNEL.to_owned(), list.ok_or_else(String::new));
+    let route = survey.admit(URLS[1], &roster).await;
+    route.map(|it| it.is_confirmed()).map_err(|why| why.text)
 }
 
 #[tokio::test]
-async fn a_twin_at_one_url_excludes_the_urls_of_the_other_members() {
-    assert_eq!(verdict(2, false).await, Ok(()));
-    assert_eq!(verdict(1, false).await, Err(BESIDE_TWIN.to_owned()));
+async fn the_endpoints_process_decides_for_the_urls_of_all_members() {
+    let twin = || Err(BESIDE_TWIN.to_owned());
+    for (tunnel, is_first_url_down, expected) in [
+        (Some((1, 2)), false, Ok(true)),
+        (Some((1, 1)), false, twin()),
+        // A load balancer has passed the request for the metrics to another member.
+        (Some((2, 2)), true, Ok(true)),
+        (Some((2, 1)), true, twin()),
+        (Some((1, 2)), true, Ok(false)),
+        (None, false, Ok(false)),
+    ] {
+        for is_login_rejected in [false, true] {
+            let servers = Servers {
+                tunnel,
+                is_first_url_down,
+            };
+            let actual = verdict(servers, is_login_rejected).await;
+            assert_eq!(actual, expected, "{tunnel:?} {is_first_url_down}");
+        }
+    }
 }
 
-#[tokio::test]
-async fn commit_indexes_decide_if_the_endpoints_own_url_is_down() {
-    assert_eq!(verdict(2, true).await, Ok(()));
-    let (behind, ahead) = join(verdict(1, true), verdict(3, true)).await;
-    assert_eq!(behind, Err(OUT_OF_STEP.to_owned()));
-    assert_eq!(ahead, Err(OUT_OF_STEP.to_owned()));
+#[test]
+fn a_loopback_endpoint_may_be_a_tunnel_if_its_member_has_another_url() {
+    let [local, remote] = ["http://127.0.0.1:2379", URLS[0]].map(str::to_owned);
+    assert!(is_direct(&local, &[&local]));
+    assert!(is_direct(&remote, &[&local, &remote]));
+    assert!(!is_direct(&local, &[&local, &remote]));
 }

@@ -45,6 +45,10 @@ struct Connection {
     current: Mutex<String>,
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "the URLs are the user's endpoints"
+)]
 impl Connection {
     fn endpoint(&self) -> String {
         self.current.lock().clone()
@@ -90,6 +94,10 @@ impl Connection {
     }
 }
 
+#[expect(
+    clippy::disallowed_methods,
+    reason = "each URL is an endpoint, or comes from a `Route`"
+)]
 impl Source for Connection {
     fn metrics(&self) -> Told<'_, Result<String, String>> {
         Box::pin(async {

@@ -12,9 +12,7 @@ mod space;
 
 use clap::Args;
 use futures_util::future::join_all;
-use varve_client::proto::etcdserverpb::{
-    AlarmMember, AlarmRequest, MemberListRequest, MemberListResponse,
-};
+use varve_client::proto::etcdserverpb::{AlarmMember, AlarmRequest};
 use varve_client::{Client, Code};
 use varve_diagnosis::failure::{Cause, Refusal};
 use varve_diagnosis::{
@@ -22,13 +20,11 @@ use varve_diagnosis::{
     unassessed_disks,
 };
 use varve_proto::rpc::RpcError;
-use varve_survey::urls::own_urls;
-use varve_survey::{Roster, Seen, Survey};
+use varve_survey::{Route, Seen};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::http::Http;
-use clusters::Servers;
 use report::Report;
 
 /// Checks cluster health and suggests fixes.
@@ -49,13 +45,16 @@ impl Doctor {
         let client = context.client()?;
         let http = Http::new(&context.global)?;
         let anonymous = context.anonymous_client()?;
+        // Its endpoints may be in different clusters, so it must not share the token of `client`.
+        let broad = context.survey(&context.client()?, &http)?;
+        let endpoints = broad.endpoint_routes();
         let look = async {
             let mut survey = context.survey(&client, &http)?;
             let list;
             (survey.clients.user, list) = match checked(&client, survey.list().await) {
                 Ok(list) => (client.clone(), list),
                 Err(failure) if is_login_failure(&failure) => {
-                    Box::pin(log_in_elsewhere(&survey)).await.ok_or(failure)?
+                    Box::pin(survey.log_in_anywhere()).await.ok_or(failure)?
                 }
                 Err(failure) => return Err(failure),
             };
@@ -63,10 +62,10 @@ impl Doctor {
             Ok((survey.clients.user, seen))
         };
         let (servers, looked) =
-            futures_util::join!(Box::pin(Servers::query(context, &http)), Box::pin(look));
+            futures_util::join!(Box::pin(broad.servers(|| context.client())), Box::pin(look));
         let servers = servers?;
-        let mut findings = servers.split();
-        if servers.are_ambiguous() || looked.is_err() && !findings.is_empty() {
+        let mut findings = clusters::split(&servers);
+        if clusters::are_ambiguous(&servers) || looked.is_err() && !findings.is_empty() {
             findings.push(Finding::note(
                 "The other checks were skipped",
                 "They apply to one cluster at a time.",
@@ -79,7 +78,9 @@ impl Doctor {
                 return report_without_members(context, &client, &http, failure).await;
             }
             Err(failure) if self.users == 0 => return Err(failure),
-            Err(failure) => return report_without_login(context, &anonymous, failure).await,
+            Err(failure) => {
+                return report_without_login(context, &anonymous, &endpoints, failure).await;
+            }
         };
         let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
         let has_quorum = !lacks_quorum(&examined);
@@ -88,10 +89,11 @@ impl Doctor {
         let (space, space_findings) = if self.keys == 0 || skipped.is_some() {
             (None, Vec::new())
         } else {
-            space::check(context, &client, &http, &seen, self.keys).await
+            space::check(&endpoints, &client, &http, &seen, self.keys).await
         };
         findings.extend(diagnose(&examined, alarms.as_deref().ok(), space.as_ref()));
-        findings.extend(servers.unchecked(&seen));
+        findings.extend(clusters::unchecked(&servers, &seen));
+        findings.extend(clusters::unconfirmed(&seen));
         findings.extend(seen.iter().filter_map(bypassed));
         let mut report = Report::new(findings, &examined);
         match alarms {
@@ -160,50 +162,14 @@ fn is_login_failure(failure: &Failure) -> bool {
     failure.is(RpcError::AuthFailed) || failure.is(RpcError::NoPasswordUser)
 }
 
-/// Finds a member that accepts the credentials, because passwords can differ between members.
-async fn log_in_elsewhere(survey: &Survey<'_>) -> Option<(Client, MemberListResponse)> {
-    let (client, anonymous) = (&survey.clients.user, &survey.clients.anonymous);
-    let listed = anonymous.member_list(MemberListRequest::default()).await;
-    let listed = checked(anonymous, listed).unwrap_or_default();
-    let mut roster = Roster::default();
-    roster.add(listed.clone()).ok()?;
-    for url in &survey.endpoints {
-        roster.add_endpoint(url.clone(), Err("the login failed".to_owned()));
-    }
-    let mut urls = survey.endpoints.clone();
-    urls.extend(
-        listed
-            .members
-            .iter()
-            .flat_map(|member| {
-                own_urls(member, &listed.members, survey.transport.requires_tls())
-                    .unwrap_or_default()
-            })
-            .cloned(),
-    );
-    urls.sort();
-    urls.dedup();
-    let cluster_id = |list: &MemberListResponse| list.header.map(|it| it.cluster_id);
-    for url in urls {
-        if survey.admit(&url, &roster).await.verdict.is_ok()
-            && let Ok(client) = client.at(&url)
-            && let Ok(()) = client.connect().await
-            && let Ok(members) = client.member_list(MemberListRequest::default()).await
-            && (listed.header.is_none() || cluster_id(&members) == cluster_id(&listed))
-        {
-            return Some((client, members));
-        }
-    }
-    None
-}
-
 /// The login may have failed because root's password is empty.
 async fn report_without_login(
     context: &Context,
     anonymous: &Client,
+    endpoints: &[Route],
     failure: Failure,
 ) -> Result<(), Failure> {
-    let mut findings = passwords::check_endpoints(anonymous).await;
+    let mut findings = passwords::check_endpoints(anonymous, endpoints).await;
     if !findings.iter().any(Finding::is_bad) {
         return Err(failure);
     }

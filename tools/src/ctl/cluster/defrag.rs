@@ -8,7 +8,7 @@ use varve_client::{Client, Error};
 use varve_syntax::format_duration;
 
 use super::offline::Offline;
-use super::targets::Targets;
+use super::targets::{Effect, Targets};
 use crate::ctl::context::{Context, NO_ENDPOINT};
 use crate::ctl::failure::{Failure, words};
 use crate::ctl::line::global::Release;
@@ -39,7 +39,7 @@ impl Defrag {
         let defragment = async |member: Client| context.scan(&member, defragment).await;
         for endpoint in &targets.urls {
             let started = Instant::now();
-            let outcome = targets.ask(endpoint, &defragment).await?;
+            let outcome = targets.ask(endpoint, Effect::Change, &defragment).await?;
             let took = match context.form.release {
                 Release::V35 => String::new(),
                 Release::V36 => format!(". took {}", format_duration(started.elapsed())),

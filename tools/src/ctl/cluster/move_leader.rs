@@ -23,7 +23,7 @@ impl MoveLeader {
         let target_id = resolve(context, &client, target, Failure::arguments).await?;
         // The leader alone can give its office away.
         for endpoint in &context.global.endpoints {
-            let member = client.at(endpoint)?;
+            let member = context.at_endpoint(&client, endpoint)?;
             let status = checked(&member, member.status(StatusRequest {}).await)?;
             if status.header.is_some_and(|h| h.member_id == status.leader) {
                 let answer = member.move_leader(MoveLeaderRequest { target_id }).await;

@@ -7,7 +7,7 @@ use varve_client::{Client, Error};
 use varve_diagnosis::units::signed_size;
 use varve_diagnosis::{Metrics, is_nearly_full};
 use varve_proto::rpc::RpcError;
-use varve_survey::Seen;
+use varve_survey::{Route, Seen, Survey};
 
 use crate::ctl::context::{Context, checked};
 use crate::ctl::failure::{Exit, Failure};
@@ -79,7 +79,8 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
     checked(client, context.scan(client, compaction).await)?;
     // From here, an advertised URL may lead nowhere, or to another cluster.
     let http = Http::new(&context.global)?;
-    let mut members = context.survey(client, &http)?.members(&list).await;
+    let survey = context.survey(client, &http)?;
+    let mut members = survey.members(&list).await;
     members.sort_by_key(|seen| seen.member.is_learner);
     let mut failed = Vec::new();
     // A member without client URLs has never started.
@@ -87,7 +88,7 @@ pub(super) async fn reclaim(context: &Context, client: &Client) -> Result<Vec<u6
         .iter()
         .filter(|it| !it.member.client_urls.is_empty())
     {
-        let outcome = match shrink(context, seen, &header).await {
+        let outcome = match shrink(context, &survey, seen, &header).await {
             Ok(outcome) => outcome,
             Err(failure) => {
                 failed.push(seen.member.id);
@@ -127,26 +128,35 @@ async fn begins_at(client: &Client, revision: i64) -> bool {
     earlier.is_err_and(|it| is_compacted(&it)) && client.range(read(revision)).await.is_ok()
 }
 
-/// Finds a URL of the member, and its status. A voter there must have applied the compaction, so that repeating it loses
-/// nothing. The IDs alone are no proof, because separate clusters with the default flags have the same ones.
-async fn locate<'a>(
-    context: &'a Context,
-    seen: &'a Seen,
+/// Finds a route to the member, and its status. A voter there must have applied the compaction, so that repeating it
+/// loses nothing. The IDs alone are no proof, because separate clusters with the default flags have the same ones.
+async fn locate(
+    context: &Context,
+    survey: &Survey<'_>,
+    seen: &Seen,
     cluster: &ResponseHeader,
-) -> Result<(&'a str, StatusResponse), Failure> {
-    let surveyed = seen.status.is_ok().then_some(&seen.url);
-    for url in context.global.endpoints.iter().chain(surveyed) {
-        let probe = context.client()?.at(url)?;
+) -> Result<(Route, StatusResponse), Failure> {
+    let surveyed = seen.route.clone().filter(|_| seen.status.is_ok());
+    for route in survey.endpoint_routes().into_iter().chain(surveyed) {
+        let client = context.client()?;
+        let probe = route.client(&client)?;
         let Ok(status) = probe.status(StatusRequest {}).await else {
             continue;
         };
         let ids = status.header.map(|it| (it.cluster_id, it.member_id));
-        let needs_proof = !seen.member.is_learner && cluster.revision > 1;
-        if ids == Some((cluster.cluster_id, seen.member.id))
-            && (!needs_proof || begins_at(&probe, cluster.revision).await)
-        {
-            return Ok((url, status));
+        if ids != Some((cluster.cluster_id, seen.member.id)) {
+            continue;
         }
+        if !seen.member.is_learner && cluster.revision > 1 {
+            if !begins_at(&probe, cluster.revision).await {
+                continue;
+            }
+        } else if !route.is_confirmed() {
+            let roster = Box::pin(survey.roster()).await;
+            let verdict = survey.admit_change(route.url(), &roster, &client).await;
+            verdict.map_err(|why| Failure::new(Exit::Error, why))?;
+        }
+        return Ok((route, status));
     }
     let text = seen.status.as_ref().err().map(ToString::to_string);
     let text = text.unwrap_or_else(|| {
@@ -161,12 +171,13 @@ async fn locate<'a>(
 /// Describes what was done. `cluster` has the revision of the compaction.
 async fn shrink(
     context: &Context,
+    survey: &Survey<'_>,
     seen: &Seen,
     cluster: &ResponseHeader,
 ) -> Result<String, Failure> {
     let fail = |text: String| Failure::new(Exit::Error, text);
-    let (url, before) = locate(context, seen, cluster).await?;
-    let (client, revision) = (context.client()?.at(url)?, cluster.revision);
+    let (route, before) = Box::pin(locate(context, survey, seen, cluster)).await?;
+    let (client, revision) = (route.client(&context.client()?)?, cluster.revision);
     let work = async |client: Client| {
         // A learner rejects the request, and gets the compaction from the log.
         if !seen.member.is_learner {
@@ -203,7 +214,8 @@ async fn shrink(
     };
     if after.header.is_none_or(|it| it.member_id != seen.member.id) {
         return Err(fail(format!(
-            "{url} leads to several members; pass each member's own endpoint"
+            "{} leads to several members; pass each member's own endpoint",
+            route.url()
         )));
     }
     let size = signed_size(after.db_size);

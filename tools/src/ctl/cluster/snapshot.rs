@@ -98,7 +98,7 @@ impl Snapshot {
         if context.global.endpoints.len() > 1 {
             let endpoint = source::choose(context).await.map_err(as_interrupted)?;
             tell(format_args!("Saving a snapshot of {endpoint}"))?;
-            client = client.at(&endpoint)?;
+            client = context.at_endpoint(&client, &endpoint)?;
         }
         // Outside the download's timeout, which would hide the cause.
         context.connect(&client).await.map_err(as_interrupted)?;

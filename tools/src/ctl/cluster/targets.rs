@@ -4,7 +4,6 @@ use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Error, Method, Status};
 use varve_diagnosis::failure::{Cause, plain};
 use varve_survey::Roster;
-use varve_survey::urls::address;
 
 use crate::ctl::context::{Context, report_unreachable};
 use crate::ctl::failure::{Failure, TIMEOUT_HINT, words};
@@ -22,6 +21,13 @@ pub(super) struct Targets<'a> {
     cluster: Option<(Http, Roster)>,
 }
 
+/// What a request does to its server.
+#[derive(Clone, Copy)]
+pub(super) enum Effect {
+    Read,
+    Change,
+}
+
 /// The outcome of a request to one URL.
 pub(super) struct Outcome<T> {
     pub(super) response: Result<T, Error>,
@@ -36,6 +42,12 @@ impl<T> Outcome<T> {
             unreachable,
         }
     }
+}
+
+/// Fails for a URL that is invalid, or that would expose the credentials of a TLS client.
+#[expect(clippy::disallowed_methods, reason = "the client is dropped unused")]
+fn check_url(client: &Client, url: &str) -> Result<(), Error> {
+    client.at(url).map(drop)
 }
 
 impl<'a> Targets<'a> {
@@ -60,7 +72,7 @@ impl<'a> Targets<'a> {
             Failure::of_request(&error, format!("{text}: {}", words(&error)))
         })?;
         let usable = |mut urls: Vec<String>| {
-            let is_usable = |url: &String| client.at(url).is_ok();
+            let is_usable = |url: &String| check_url(client, url).is_ok();
             if urls.iter().any(is_usable) {
                 urls.retain(is_usable);
             }
@@ -70,61 +82,73 @@ impl<'a> Targets<'a> {
         targets.urls = members
             .flat_map(|it| usable(it.client_urls.clone()))
             .collect();
-        if !targets.urls.iter().all(|url| targets.is_endpoint(url)) {
+        if !targets.urls.iter().all(|url| context.is_endpoint(url)) {
             let http = Http::new(&context.global)?;
             let survey = context.survey(&targets.client, &http)?;
-            let roster = Box::pin(survey.roster_for_all_urls(list)).await;
+            let roster = Box::pin(survey.roster_with(list)).await;
             drop(survey);
             targets.cluster = Some((http, roster));
         }
         Ok(targets)
     }
 
-    fn is_endpoint(&self, url: &str) -> bool {
-        let endpoints = &self.context.global.endpoints;
-        endpoints.iter().any(|it| address(it) == address(url))
-    }
-
     /// Sends `request` to `url`, if the survey admits it.
     pub(super) async fn ask<T>(
         &self,
         url: &str,
+        effect: Effect,
         request: &impl AsyncFn(Client) -> Result<T, Error>,
     ) -> Result<Outcome<T>, Failure> {
-        let client = match self.client.at(url) {
-            Ok(client) => client,
-            Err(error) => return Ok(Outcome::failed(error, None)),
-        };
-        if let Some((http, roster)) = self.cluster.as_ref().filter(|_| !self.is_endpoint(url)) {
-            let survey = self.context.survey(&self.client, http)?;
-            // As in etcdctl, a member that is down has until the timeout to come back.
-            let anonymous = survey.prober.at(url)?;
-            if let Err(error) = Box::pin(anonymous.call(PING, &[])).await
-                && let Some(reason) = anonymous.unreachable()
-            {
-                return Ok(Outcome::failed(error, Some(reason)));
-            }
-            if let Err(why) = Box::pin(survey.admit(url, roster)).await.verdict {
-                let code = match why.cause {
-                    Cause::TimedOut => Code::DeadlineExceeded,
-                    _ => Code::FailedPrecondition,
-                };
-                let status = Status::new(code, format!("not sent: {}", plain(&why.text)));
-                return Ok(Outcome::failed(status.into(), None));
-            }
+        if let Err(error) = check_url(&self.client, url) {
+            return Ok(Outcome::failed(error, None));
         }
+        let context = self.context;
+        let client = match self.cluster.as_ref().filter(|_| !context.is_endpoint(url)) {
+            None => context.at_endpoint(&self.client, url)?,
+            Some((http, roster)) => {
+                let survey = context.survey(&self.client, http)?;
+                // As in etcdctl, a member that is down has until the timeout to come back.
+                #[expect(clippy::disallowed_methods, reason = "the prober has no credentials")]
+                let anonymous = survey.prober.at(url)?;
+                if let Err(error) = Box::pin(anonymous.call(PING, &[])).await
+                    && let Some(reason) = anonymous.unreachable()
+                {
+                    return Ok(Outcome::failed(error, Some(reason)));
+                }
+                let verdict = match effect {
+                    Effect::Read => survey.admit(url, roster).await,
+                    Effect::Change => survey.admit_change(url, roster, &context.client()?).await,
+                };
+                match verdict {
+                    Ok(route) => route.client(&self.client)?,
+                    Err(why) => {
+                        let code = match why.cause {
+                            Cause::TimedOut => Code::DeadlineExceeded,
+                            _ => Code::FailedPrecondition,
+                        };
+                        let status = Status::new(code, format!("not sent: {}", plain(&why.text)));
+                        return Ok(Outcome::failed(status.into(), None));
+                    }
+                }
+            }
+        };
         Ok(Outcome {
             response: Box::pin(request(client.clone())).await,
             unreachable: client.unreachable(),
         })
     }
 
-    /// Sends `request` to all URLs concurrently. Prints which ones were unreachable, and why.
+    /// Sends a read-only `request` to all URLs concurrently. Prints which ones were unreachable, and why.
     pub(super) async fn ask_all<T>(
         &self,
         request: impl AsyncFn(Client) -> Result<T, Error>,
     ) -> Result<Vec<(String, Result<T, Error>)>, Failure> {
-        let outcomes = join_all(self.urls.iter().map(|url| self.ask(url, &request))).await;
+        let outcomes = join_all(
+            self.urls
+                .iter()
+                .map(|url| self.ask(url, Effect::Read, &request)),
+        )
+        .await;
         let mut responses = Vec::new();
         for (url, outcome) in self.urls.iter().zip(outcomes) {
             let Outcome {

@@ -4,7 +4,7 @@ use varve_client::proto::etcdserverpb::ResponseHeader;
 use varve_client::{Client, Config};
 use varve_server::Server;
 use varve_survey::probe::Timeouts;
-use varve_survey::{Clients, HttpError, Preference, Reply, Survey, Transport};
+use varve_survey::{Clients, HttpError, Preference, Reply, Route, Survey, Transport};
 use varve_testkit::TIMEOUT;
 
 use crate::diagnosis::endpoint;
@@ -22,11 +22,11 @@ impl Transport for CatchingUp {
         false
     }
 
-    fn metrics<'a>(&'a self, _: &'a str) -> BoxFuture<'a, Result<Reply, String>> {
+    fn metrics<'a>(&'a self, _: &'a Route) -> BoxFuture<'a, Result<Reply, String>> {
         Box::pin(async { Err("no metrics".to_owned()) })
     }
 
-    fn report<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<Reply, HttpError>> {
+    fn report<'a>(&'a self, _: &'a Route, _: &'a str) -> BoxFuture<'a, Result<Reply, HttpError>> {
         let current = std::slice::from_ref(&self.current);
         self.client.set_endpoints(current).unwrap();
         Box::pin(async { Ok(Reply::new("null".to_owned())) })

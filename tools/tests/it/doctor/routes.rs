@@ -1,11 +1,14 @@
 //! Advertised client URLs that lead to another cluster, to a load balancer, or to a frozen member.
 use std::io::{Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::Command;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
 use varve_server::Server;
-use varve_testkit::{CLIENT_PORT, HttpRequest, PEER_PORT, TIMEOUT, loopback_address, wait_for};
+use varve_testkit::{
+    CLIENT_PORT, HttpRequest, PEER_PORT, Process, TIMEOUT, loopback_address, program, wait_for,
+};
 
 use super::agreement::Console;
 use super::{TOP, at, relay};
@@ -143,6 +146,82 @@ fn a_tunnel_wins_over_a_local_cluster_with_the_same_ids() {
     assert_eq!(root.json(&TOP)["members"][0]["role"], "leader");
     root.run(&["doctor"]);
     assert!(!recording.has("secret") && !recording.has("authorization"));
+}
+
+/// The tunnel has no metrics, so that its process is unknown.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_defragmentation_needs_proof_that_a_url_leads_to_no_clone() {
+    // A loopback URL is followed from behind a tunnel only if several members advertise it.
+    let ((listener, url), (tunnel, tunnel_url)) = (listen(), listen());
+    let member = |name| builder().name(name).flag("advertise-client-urls", &url);
+    let a = start(member("a"));
+    let clone = start(member("a").flag("initial-advertise-peer-urls", a.peer_url()));
+    let b = member("b").bind().unwrap();
+    let (a_peer, b_peer) = (a.peer_url().to_string(), b.peer_url().to_string());
+    let direct = Ctl::at(&endpoint(&a));
+    direct.good(&["member", "add", "b", "--learner", "--peer-urls", &b_peer]);
+    let _b = b.join(&format!("a={a_peer},b={b_peer}")).unwrap();
+    wait_for("the client URL of b", || {
+        (direct.run(&["member", "list"]).out.matches(&url).count() == 2).then_some(())
+    });
+    let target = Arc::new(Mutex::new(clone.client_addr().unwrap()));
+    let current = Arc::clone(&target);
+    relay(listener, std::iter::repeat_with(move || *current.lock()));
+    Recording::start_for_grpc(tunnel, &a);
+
+    let ctl = Ctl::at(&tunnel_url);
+    let run = ctl.run(&["defrag", "--cluster"]);
+    assert!(
+        run.code == Some(1) && run.out.is_empty() && run.err.contains("rather than a clone"),
+        "{run:?}"
+    );
+    *target.lock() = a.client_addr().unwrap();
+    ctl.good(&["defrag", "--cluster"]);
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_proxy_that_advertises_another_cluster_leaks_no_credentials() {
+    let (server, other) = (start(builder()), start(builder()));
+    let ((listener, url), dir) = (listen(), tempfile::tempdir().unwrap());
+    let recording = Recording::start(listener, other.client_addr());
+    let direct = Ctl::at(&endpoint(&server));
+    direct.good(&["put", "key", "value"]);
+    direct.good(&["user", "add", "narrow:secret"]);
+    direct.good(&["role", "add", "narrow"]);
+    direct.good(&["role", "grant-permission", "narrow", "read", "absent"]);
+    direct.good(&["user", "grant-role", "narrow", "narrow"]);
+    direct.enable_auth("app");
+    Ctl::at(&endpoint(&other)).enable_auth("app");
+    let proxy = format!("{}:{CLIENT_PORT}", loopback_address());
+    let mut command = Command::new(program("varve"));
+    command.args(["grpc-proxy", "start", "--endpoints", &endpoint(&server)]);
+    command.args(["--listen-addr", &proxy, "--advertise-client-url", &url]);
+    let _process = Process::spawn(command.current_dir(&dir), dir.path().join("log")).unwrap();
+    let root = Ctl::at(&proxy).user("root");
+    wait_for("the proxy", || {
+        root.run(&["member", "list"])
+            .out
+            .contains(&url)
+            .then_some(())
+    });
+
+    for args in [&["doctor"][..], &TOP, &["defrag", "--cluster"]] {
+        let run = root.run(args);
+        let output = format!("{}{}", run.out, run.err);
+        assert!(output.contains("leads to a different cluster"), "{run:?}");
+    }
+    for credential in ["secret", "token", "authorization"] {
+        assert!(!recording.has(credential), "{credential}");
+    }
+
+    // A proxy ignores progress requests, so `history` must watch all keys.
+    let run = Ctl::at(&proxy).user("narrow").run(&["history", "absent"]);
+    assert!(
+        run.code == Some(1) && run.err.contains("needs permission to read all keys"),
+        "{run:?}"
+    );
 }
 
 #[test]

@@ -21,7 +21,7 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, repo
         return;
     };
     let responses = join_all(voters.iter().map(|member| async move {
-        let client = client.at(&member.url).map_err(|error| words(&error))?;
+        let client = member.client(client).ok_or("it has no usable URL")?;
         let response = client.hash_kv(HashKvRequest { revision }).await;
         response.map_err(|error| words(&error))
     }))

@@ -28,7 +28,7 @@ struct View {
 
 impl View {
     async fn read(client: &Client, seen: &Seen) -> Option<Self> {
-        let client = client.at(&seen.url).ok()?;
+        let client = seen.client(client)?;
         let list = list(&client).await?;
         let committed = client.status(StatusRequest {}).await.ok()?.raft_index;
         Some(Self {

@@ -3,9 +3,9 @@ use futures_util::future::join_all;
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::AuthUserListRequest;
 use varve_diagnosis::Finding;
-use varve_diagnosis::failure::Cause;
+use varve_diagnosis::failure::{Cause, plain};
 use varve_diagnosis::remedy::{Remedy, Subject};
-use varve_survey::Seen;
+use varve_survey::{Route, Seen};
 
 use crate::ctl::failure::words;
 use crate::ctl::login::{Login, try_login};
@@ -50,28 +50,40 @@ pub(super) async fn check(
             cause.is_down() || matches!(cause, Cause::LoginRejected | Cause::Unknown)
         })
     });
-    let checks = checks.map(|seen| check_member(anonymous, seen.name(), &seen.url, &users));
+    let checks = checks.map(|seen| check_seen(anonymous, seen, &users));
     findings.extend(join_all(checks).await.into_iter().flatten());
     findings
 }
 
-/// Checks root on the client's endpoints, for when the members and users cannot be listed.
-pub(super) async fn check_endpoints(anonymous: &Client) -> Vec<Finding> {
-    let (urls, users) = (anonymous.endpoints(), [ROOT.to_owned()]);
-    let checks = urls
+/// Checks root on the endpoints, for when the members and users cannot be listed.
+pub(super) async fn check_endpoints(anonymous: &Client, endpoints: &[Route]) -> Vec<Finding> {
+    let users = [ROOT.to_owned()];
+    let checks = endpoints
         .iter()
-        .map(|url| check_member(anonymous, url.clone(), url, &users));
+        .map(|route| check_member(anonymous, route.url().to_owned(), route, &users));
     join_all(checks).await.into_iter().flatten().collect()
+}
+
+async fn check_seen(anonymous: &Client, seen: &Seen, users: &[String]) -> Vec<Finding> {
+    let Some(route) = &seen.route else {
+        let why = seen
+            .status
+            .as_ref()
+            .err()
+            .map_or_default(|it| plain(&it.text));
+        return vec![incomplete(format!("Member {}: {why}.", seen.name()))];
+    };
+    check_member(anonymous, seen.name(), route, users).await
 }
 
 async fn check_member(
     anonymous: &Client,
     member: String,
-    url: &str,
+    route: &Route,
     users: &[String],
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
-    let client = anonymous.at(url);
+    let client = route.client(anonymous);
     for user in users {
         let login = match &client {
             Ok(client) => try_login(client, user, "")

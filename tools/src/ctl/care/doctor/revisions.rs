@@ -45,8 +45,8 @@ pub(super) async fn check(client: &Client, http: &Http, seen: &[Seen]) -> Option
 }
 
 async fn sample(client: &Client, http: &Http, seen: &Seen) -> Option<Sample> {
-    let url = &seen.url;
-    let client = client.at(url).ok()?;
+    let route = seen.route.as_ref()?;
+    let client = route.client(client).ok()?;
     let status = async || {
         let status = client.status(StatusRequest {}).await.ok()?;
         (status.header.as_ref()?.member_id == seen.member.id).then_some(status)
@@ -54,7 +54,7 @@ async fn sample(client: &Client, http: &Http, seen: &Seen) -> Option<Sample> {
     let min_index = status().await?.raft_applied_index;
     let revision = status().await?.header?.revision;
     let reply = if seen.reply.is_ok() {
-        http.metrics(url).await.ok()
+        http.metrics(route).await.ok()
     } else {
         None
     };

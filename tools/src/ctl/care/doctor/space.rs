@@ -12,9 +12,8 @@ use varve_diagnosis::prefixes::{self, group_of, merge_small};
 use varve_diagnosis::remedy::Remedy;
 use varve_diagnosis::reports::{Space, key_bytes};
 use varve_diagnosis::units::{size, size_per_second};
-use varve_survey::{Seen, Transport as _};
+use varve_survey::{Route, Seen, Transport as _};
 
-use crate::ctl::context::Context;
 use crate::ctl::http::Http;
 use crate::go_text::go_quoted;
 
@@ -60,15 +59,15 @@ impl prefixes::Group for Group {
 
 /// Returns the findings, and the server's report if a member provides one. `limit` applies to the estimate.
 pub(super) async fn check(
-    context: &Context,
+    endpoints: &[Route],
     client: &Client,
     http: &Http,
     seen: &[Seen],
     limit: usize,
 ) -> (Option<Space>, Vec<Finding>) {
     let mut findings = Vec::new();
-    for endpoint in endpoints(context, seen) {
-        let reply = http.report(endpoint, "/varve/space").await;
+    for route in routes(endpoints, seen) {
+        let reply = http.report(route, "/varve/space").await;
         match reply.and_then(|reply| reply.json::<Space>()) {
             Ok(space) => {
                 let findings = describe_report(&space);
@@ -78,7 +77,7 @@ pub(super) async fn check(
             Err((Some(404), _)) => {}
             Err((_, why)) => {
                 let note = Finding::note(
-                    format!("Failed to get the space report from {endpoint}"),
+                    format!("Failed to get the space report from {}", route.url()),
                     format!("History and growth were not checked: {why}."),
                 );
                 findings.push(note.step(Remedy::ShowSpace.for_cluster()));
@@ -99,17 +98,20 @@ pub(super) async fn check(
     (None, findings)
 }
 
-/// The reachable members, most up to date first, or else the endpoints of the flags.
-fn endpoints<'a>(context: &'a Context, seen: &'a [Seen]) -> Vec<&'a String> {
-    let reachable = seen
-        .iter()
-        .filter_map(|it| Some((it.status.as_ref().ok()?.raft_applied_index, &it.url)));
+/// The reachable members, most up to date first, or else the endpoints.
+fn routes<'a>(endpoints: &'a [Route], seen: &'a [Seen]) -> Vec<&'a Route> {
+    let reachable = seen.iter().filter_map(|it| {
+        Some((
+            it.status.as_ref().ok()?.raft_applied_index,
+            it.route.as_ref()?,
+        ))
+    });
     let mut reachable: Vec<_> = reachable.collect();
     if reachable.is_empty() {
-        return context.global.endpoints.iter().collect();
+        return endpoints.iter().collect();
     }
     reachable.sort_by_key(|(applied, _)| std::cmp::Reverse(*applied));
-    reachable.into_iter().map(|(_, url)| url).collect()
+    reachable.into_iter().map(|(_, route)| route).collect()
 }
 
 fn describe_report(space: &Space) -> Vec<Finding> {

@@ -90,7 +90,7 @@ pub(super) async fn clean_up(
     if common.auto_defrag {
         for endpoint in &context.global.endpoints {
             say(format_args!("Defragmenting {endpoint:?}"))?;
-            let member = client.at(endpoint)?;
+            let member = context.at_endpoint(&client, endpoint)?;
             let request = member.defragment(DefragmentRequest {});
             context.while_reachable(&member, request).await?;
             say(format_args!("Defragmented {endpoint:?}"))?;

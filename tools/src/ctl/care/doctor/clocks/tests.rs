@@ -14,6 +14,7 @@ fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
             ..Member::default()
         },
         url: String::new(),
+        route: None,
         bypassed: None,
         status: Ok(StatusResponse::default()),
         round_trip: None,

@@ -1,3 +1,5 @@
+use varve_diagnosis::Metrics;
+
 use super::*;
 
 fn process(start: u32) -> Option<Process> {
@@ -7,11 +9,11 @@ fn process(start: u32) -> Option<Process> {
 
 fn view(member_id: u64, leader: u64) -> View {
     View {
-        identity: Identity {
+        claims: Claims {
             member_id,
             leader,
             process: process(1),
-            ..Identity::default()
+            ..Claims::default()
         },
         later_revision: Some(5),
         has_quorum: true,
@@ -33,7 +35,7 @@ fn elections_restarts_and_aliases_are_not_a_second_cluster() {
     check(view(2, 2), |it| it.later_revision = None, None);
 
     check(view(1, 1), |_| {}, None);
-    check(view(1, 1), |it| it.identity.process = None, None);
+    check(view(1, 1), |it| it.claims.process = None, None);
     check(view(1, 1), |it| it.revision = 5, None);
     check(
         view(1, 1),
@@ -41,7 +43,7 @@ fn elections_restarts_and_aliases_are_not_a_second_cluster() {
         Some(Conflict::DuplicateMember),
     );
     let mut restarted = view(1, 1);
-    restarted.identity.process = process(2);
+    restarted.claims.process = process(2);
     check(restarted.clone(), |_| {}, Some(Conflict::DuplicateMember));
     check(restarted, |it| it.later_revision = None, None);
 }
@@ -49,10 +51,10 @@ fn elections_restarts_and_aliases_are_not_a_second_cluster() {
 #[test]
 fn a_server_that_was_sent_no_credentials_is_compared_by_its_process() {
     let (mut full, mut partial) = (view(1, 1), view(1, 0));
-    (full.identity.term, full.revision) = (2, 5);
-    (partial.identity.is_partial, partial.later_revision) = (true, Some(0));
+    (full.claims.term, full.revision) = (2, 5);
+    (partial.claims.is_partial, partial.later_revision) = (true, Some(0));
     assert_eq!(Conflict::proven(&full, &partial), None);
-    partial.identity.process = process(2);
+    partial.claims.process = process(2);
     assert_eq!(
         Conflict::proven(&full, &partial),
         Some(Conflict::DuplicateMember)
