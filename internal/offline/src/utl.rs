@@ -10,6 +10,7 @@
 use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::CommandFactory as _;
 use clap::error::ErrorKind;
@@ -20,7 +21,6 @@ use crate::flags::{Invocation, Syntax};
 mod archive;
 pub mod args;
 mod certs;
-mod completion;
 mod database;
 mod defrag;
 mod exit;
@@ -95,6 +95,9 @@ pub fn execute(cli: &Cli) -> u8 {
 
 fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
     let format = || print::Format::parse(&cli.write_out);
+    // With --timeout=0, a command waits for a lock indefinitely.
+    let lock_wait = Some(cli.timeout).filter(|it| !it.is_zero());
+    let lock_wait = lock_wait.unwrap_or(Duration::MAX);
     let done = match &cli.command {
         Command::Snapshot { command } => match command {
             SnapshotCommand::Status { files } => {
@@ -107,14 +110,17 @@ fn run(cli: &Cli, console: &mut Console<'_>) -> anyhow::Result<u8> {
         Command::Archive { command } => archive::run(command, format()?, console),
         Command::Certs { command } => certs::run(command, format()?, console),
         Command::Hashkv { file, rev } => hashkv::run(file, *rev, format()?, cli.timeout, console),
-        Command::Defrag { data_dir } => defrag::run(data_dir, cli.timeout, console),
-        Command::Migrate(args) => migrate::run(args, cli.timeout, console),
+        Command::Defrag { data_dir } => defrag::run(data_dir, lock_wait, console),
+        Command::Migrate(args) => migrate::run(args, lock_wait, console),
         Command::Verify(args) => verify::run(args, console),
         Command::Repair(args) => return repair::run(args, console),
-        Command::RepairMembers(args) => repair_members::run(args, cli.timeout, console),
-        Command::Salvage(args) => return salvage::run(args, format()?, cli.timeout, console),
+        Command::RepairMembers(args) => repair_members::run(args, lock_wait, console),
+        Command::Salvage(args) => return salvage::run(args, format()?, lock_wait, console),
         Command::Version => args::version(console),
-        Command::Completion { shell } => completion::run(*shell, console),
+        Command::Completion { shell } => {
+            clap_complete::generate(*shell, &mut Cli::command(), "varveutl", &mut console.out);
+            Ok(())
+        }
     };
     done.map(|()| 0)
 }

@@ -9,13 +9,11 @@
 //! the WAL and lists only this member, so any start continues from the database.
 use std::time::SystemTime;
 
-use bytes::Bytes;
 use varve_backend::Batch;
 use varve_machine::StartError;
 use varve_machine::apply::LocalOptions;
 use varve_machine::apply::conf_change::{Verdicts, conf_state};
 use varve_machine::apply::reconcile::Membership;
-use varve_mvcc::schema;
 use varve_mvcc::store::Store;
 use varve_raftnode::{Bootstrapped, StateMachine as _};
 use varve_v2store::Store as V2Store;
@@ -23,7 +21,7 @@ use varve_wal::outline::FIRST_TERM;
 
 use crate::database::Database;
 use crate::directory::plan::refuse_removed;
-use crate::new_cluster::bump_to;
+use crate::new_cluster::continue_at;
 use crate::recover::Bump;
 use crate::replay::offline::{apply_entries, offline_applier};
 
@@ -77,14 +75,7 @@ impl Forced {
         // A snapshot in the first term would look like a restore's.
         let (index, term) = (boot.last_index() + 1, boot.term().max(FIRST_TERM + 1));
         let mut batch = Batch::new();
-        bump_to(&mut batch, revision);
-        for (key, number) in [
-            (schema::META_CONSISTENT_INDEX, index),
-            (schema::META_TERM, term),
-        ] {
-            let value = Bytes::copy_from_slice(&number.to_be_bytes());
-            batch.put(schema::META, key.into(), value);
-        }
+        continue_at(&mut batch, (index, term), Some(revision));
         let engine = database.open()?;
         engine.commit(&batch)?;
         engine.prepare_reopening();

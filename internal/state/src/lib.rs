@@ -27,7 +27,7 @@ mod start_advice;
 pub mod stored_log;
 pub mod stored_release;
 
-pub use archive_replay::outcome::{Reached, ReplayError};
+pub use archive_replay::outcome::ReplayError;
 pub use archive_replay::rebuild::Rebuild;
 pub use archive_replay::replay::trial_restore;
 pub use initial_cluster::InitialCluster;

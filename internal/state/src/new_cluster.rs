@@ -37,7 +37,7 @@ const STAGED_WAL_EXTENSION: &str = "varve-staging";
 #[derive(Clone, Debug)]
 pub struct Identity {
     members: Vec<Member>,
-    pub(super) own_id: u64,
+    own_id: u64,
 }
 
 impl Identity {
@@ -51,6 +51,26 @@ impl Identity {
         let own_id = own.map(|member| member.id);
         let own_id = own_id.ok_or_else(|| format!("{name} is not a member of {cluster}"))?;
         Ok(Self { members, own_id })
+    }
+
+    /// The ID of this member.
+    pub fn member_id(&self) -> u64 {
+        self.own_id
+    }
+
+    pub(super) fn member_ids(&self) -> BTreeSet<u64> {
+        self.members.iter().map(|member| member.id).collect()
+    }
+
+    pub(super) fn cluster_id(&self) -> u64 {
+        cluster_id(self.member_ids())
+    }
+
+    fn conf_state(&self) -> ConfState {
+        ConfState {
+            voters: self.member_ids().into_iter().collect(),
+            ..ConfState::default()
+        }
     }
 }
 
@@ -171,31 +191,26 @@ pub fn create_on_engine<E: From<StartError>>(
     identity: &Identity,
     fill: impl FnOnce(&Path) -> Result<Database, E>,
 ) -> Result<(), E> {
-    create_with(fs, place, identity, |staged| {
+    create_with(fs, place, |staged| {
         let engine = fill(&staged.snap)?.open()?;
         adopt(&*engine, identity, None)?;
         engine.prepare_reopening();
-        let initial = InitialState {
-            cluster_id: identity.cluster_id(),
-            v2: None,
-        };
-        Ok((initial, ()))
+        drop(engine);
+        Ok(write_log(
+            fs,
+            staged,
+            identity,
+            identity.cluster_id(),
+            V2Store::new(),
+        )?)
     })
 }
 
-/// What a new cluster's log begins with, apart from its members.
-pub(super) struct InitialState {
-    pub(super) cluster_id: u64,
-    /// A v2 store whose user data is carried over.
-    pub(super) v2: Option<V2Store>,
-}
-
-/// `fill` writes a database into the staged directories, and calls [`adopt`] on it.
+/// `fill` writes a database into the staged directories, and calls [`adopt`] and [`write_log`].
 pub(super) fn create_with<T, E: From<StartError>>(
     fs: &DynFs,
     place: &MemberPlace,
-    identity: &Identity,
-    fill: impl FnOnce(&DataDir) -> Result<(InitialState, T), E>,
+    fill: impl FnOnce(&DataDir) -> Result<T, E>,
 ) -> Result<T, E> {
     let predecessor = place.predecessor(fs).filter(|_| !place.data_dir.exists());
     let _lock = lock(fs, &place.data_dir)?;
@@ -240,12 +255,10 @@ pub(super) fn create_with<T, E: From<StartError>>(
     };
     let mut guards_start = false;
     let made = (|| {
-        let snap = staged.join(SNAP);
-        fs.create_dir_all(&snap, DIR_MODE)
-            .map_err(unusable(&snap))?;
-        let (initial, output) = fill(&DataDir::with_member(&place.data_dir, staged.clone(), None))?;
-        fs.sync_dir(&snap).map_err(unusable(&snap))?;
-        write_log(fs, &staged_wal, &snap, identity, initial)?;
+        let dir = DataDir::with_member(&place.data_dir, staged.clone(), Some(&staged_wal));
+        fs.create_dir_all(&dir.snap, DIR_MODE)
+            .map_err(unusable(&dir.snap))?;
+        let output = fill(&dir)?;
         // A member that was waiting for its peers may have received data meanwhile. The rename then fails.
         if place.has_unused_member(fs) {
             // Until here, its record of the peers keeps the member from founding a cluster. Now the staged directory does.
@@ -360,18 +373,17 @@ pub(super) fn adopt(
         let key = Bytes::from(format!("{:x}", member.id));
         batch.put(schema::MEMBERS, key, to_json(member).into());
     }
-    let mut meta = |name: &'static str, value: Bytes| {
-        batch.put(schema::META, Bytes::from_static(name.as_bytes()), value);
-    };
-    let number = |number: u64| Bytes::copy_from_slice(&number.to_be_bytes());
-    let index = identity.members.len() as u64;
-    meta(schema::META_CONSISTENT_INDEX, number(index));
-    meta(schema::META_TERM, number(FIRST_TERM));
     let conf_state = conf_state_json(&identity.conf_state()).to_string();
-    meta(schema::META_CONF_STATE, conf_state.into());
-    if let Some(revision) = revision {
-        bump_to(&mut batch, revision);
-    }
+    batch.put(
+        schema::META,
+        schema::META_CONF_STATE.into(),
+        conf_state.into(),
+    );
+    continue_at(
+        &mut batch,
+        (identity.members.len() as u64, FIRST_TERM),
+        revision,
+    );
     engine.commit(&batch)?;
     // A snapshot has the free and thin pages of its source, which would count against the new cluster's quota.
     if engine.space_estimates().reclaimable_bytes
@@ -382,27 +394,31 @@ pub(super) fn adopt(
     Ok(())
 }
 
-/// Raises the store's revision with a row that has no key, and schedules the compaction of all earlier ones, as etcdutl does.
-pub(crate) fn bump_to(batch: &mut Batch, revision: i64) {
-    let row = RowKey::put(Revision::new(revision, 0)).encode();
-    batch.put(
-        schema::META,
-        schema::META_SCHEDULED_COMPACT.into(),
-        row.clone(),
-    );
-    batch.put(schema::KEY, row, Bytes::new());
+/// Sets the applied entry. Raises the store's revision with a row that has no key, and schedules the compaction of all
+/// earlier ones, as etcdutl does.
+pub(crate) fn continue_at(batch: &mut Batch, (index, term): (u64, u64), revision: Option<i64>) {
+    let mut meta = |name: &'static str, value: &[u8]| {
+        batch.put(schema::META, name.into(), Bytes::copy_from_slice(value));
+    };
+    meta(schema::META_CONSISTENT_INDEX, &index.to_be_bytes());
+    meta(schema::META_TERM, &term.to_be_bytes());
+    if let Some(revision) = revision {
+        let row = RowKey::put(Revision::new(revision, 0)).encode();
+        meta(schema::META_SCHEDULED_COMPACT, &row);
+        batch.put(schema::KEY, row, Bytes::new());
+    }
 }
 
-/// Writes the beginning of the cluster's log, and a raft snapshot behind it.
-fn write_log(
+/// Writes the beginning of the cluster's log, and a raft snapshot behind it, which carries over the user data in `v2`.
+pub(super) fn write_log(
     fs: &DynFs,
-    wal: &Path,
-    snap: &Path,
+    DataDir { snap, wal, .. }: &DataDir,
     identity: &Identity,
-    initial: InitialState,
+    cluster_id: u64,
+    mut v2: V2Store,
 ) -> Result<(), StartError> {
+    fs.sync_dir(snap).map_err(unusable(snap))?;
     let members = &identity.members;
-    let cluster_id = initial.cluster_id;
     let options = WalOptions {
         prefill: false,
         inline_pipeline: true,
@@ -415,7 +431,6 @@ fn write_log(
     for member in members {
         cluster.restore_member(member.clone());
     }
-    let mut v2 = initial.v2.unwrap_or_default();
     let other = |e: varve_v2store::Error| StartError::Other(e.to_string());
     for old_membership in ["/0/members", "/0/removed_members"] {
         if v2.entry(old_membership).is_some() {
@@ -432,28 +447,6 @@ fn write_log(
         v2.to_json().into(),
     )?;
     Ok(())
-}
-
-impl Identity {
-    /// The ID of this member.
-    pub fn member_id(&self) -> u64 {
-        self.own_id
-    }
-
-    pub(super) fn member_ids(&self) -> BTreeSet<u64> {
-        self.members.iter().map(|member| member.id).collect()
-    }
-
-    pub(super) fn cluster_id(&self) -> u64 {
-        cluster_id(self.member_ids())
-    }
-
-    fn conf_state(&self) -> ConfState {
-        ConfState {
-            voters: self.member_ids().into_iter().collect(),
-            ..ConfState::default()
-        }
-    }
 }
 
 #[cfg(test)]

@@ -100,11 +100,6 @@ impl Request {
         }
     }
 
-    /// Whether the operator has chosen the data, so that later writes elsewhere are no reason to stop.
-    pub fn is_deliberate(&self) -> bool {
-        !self.only.is_empty() || self.is_rewind()
-    }
-
     fn is_rewind(&self) -> bool {
         self.target != Target::Latest || self.timeline.is_some()
     }
@@ -151,14 +146,18 @@ impl<'a> Survey<'a> {
         }
     }
 
+    /// Whether the operator has chosen the data, so that later writes elsewhere are no reason to stop.
     pub fn is_deliberate(&self) -> bool {
-        self.request.is_deliberate()
+        !self.request.only.is_empty() || self.request.is_rewind()
+    }
+
+    fn own(&self) -> impl Iterator<Item = &Source> {
+        self.sources.iter().filter(|it| it.is_own)
     }
 
     /// The membership of the last cluster in which this member has served.
     pub fn own_members(&self) -> Option<&Cluster> {
-        let mut own = self.sources.iter().filter(|it| it.is_own);
-        own.find_map(|it| match &it.unserved {
+        self.own().find_map(|it| match &it.unserved {
             Some(recovery) => recovery.replaced_members.as_ref(),
             None => it.members(),
         })
@@ -177,26 +176,28 @@ impl<'a> Survey<'a> {
 
     /// The engine of the member's own data, including any that `--follow` has moved aside.
     pub fn own_engine(&self) -> Option<EngineKind> {
-        let mut own = self.sources.iter().filter(|it| it.is_own);
-        own.find_map(|it| it.engine)
+        self.own().find_map(|it| it.engine)
     }
 
     /// Where the member's own data ends, including any that `--follow` has moved aside.
     pub fn own_end(&self) -> OwnEnd {
-        let own = || self.sources.iter().filter(|it| it.is_own);
-        if let Some(recovery) = own().find_map(|it| it.unserved.as_ref()) {
+        if let Some(recovery) = self.own().find_map(|it| it.unserved.as_ref()) {
             return OwnEnd {
                 cluster_id: recovery.provenance.source_cluster_id,
                 entry: recovery.provenance.source_end,
                 revision: recovery.served_revision,
             };
         }
-        let ends = own().flat_map(Source::ends).map(|it| (it.term, it.index));
-        let revisions = own().filter_map(|it| Some(it.database.as_ref()?.position.revision));
+        let ends = self
+            .own()
+            .flat_map(Source::ends)
+            .map(|it| (it.term, it.index));
+        let revisions = self
+            .own()
+            .filter_map(|it| Some(it.database.as_ref()?.position.revision));
+        let mut used = self.own().filter(|it| !it.is_empty());
         OwnEnd {
-            cluster_id: own()
-                .filter(|it| !it.is_empty())
-                .find_map(|it| it.cluster_id),
+            cluster_id: used.find_map(|it| it.cluster_id),
             entry: ends.max().unwrap_or_default(),
             revision: revisions.max().unwrap_or(0),
         }
@@ -205,7 +206,7 @@ impl<'a> Survey<'a> {
     /// No source has a higher revision. Each entry creates at most one.
     pub fn highest_revision(&self) -> i64 {
         let own = self.sources.iter().map(Source::highest_revision);
-        let combined = self.candidates.iter().map(|it| it.highest_revision);
+        let combined = self.candidates.iter().map(|it| it.revisions.1);
         own.chain(combined).fold(1, i64::max)
     }
 }
@@ -248,15 +249,9 @@ impl Chosen<'_> {
         !candidate.is_unserved(sources) && candidate.includes(position, sources) == Some(false)
     }
 
-    /// The old cluster's members, unless only an archive has them.
-    pub fn members(&self) -> Option<&Cluster> {
-        self.base().members()
-    }
-
     /// The bounds of the last revision that it has served.
     pub fn revisions(&self) -> (i64, i64) {
-        let served = self.served();
-        (served.min_revision, served.max_revision)
+        self.served().revisions
     }
 
     /// The member's own engine, or else that of the data directory that it is recovered from.
@@ -306,7 +301,7 @@ impl Chosen<'_> {
                 .filter(|it| it.sources().any(|used| used == at));
             let is_covered =
                 |other: &Candidate| candidate.relation(other, sources) == Relation::Includes;
-            if source.has_wal() || !own.any(is_covered) {
+            if source.wal.is_some() || !own.any(is_covered) {
                 notes.push(format!(
                     "{} may have writes that the result lacks.",
                     source.name
@@ -314,20 +309,10 @@ impl Chosen<'_> {
             }
         }
         // `--use` accepts a doubt, but the operator may have passed it for another reason.
-        notes.extend(
-            candidate
-                .doubt
-                .iter()
-                .map(|doubt| format!("Warning: {doubt}.")),
-        );
-        if candidate.method == Method::Member {
-            notes.extend(
-                self.base()
-                    .warnings
-                    .iter()
-                    .map(|warning| format!("Warning: {warning}.")),
-            );
-        }
+        let of_member =
+            (self.base().warnings.iter()).filter(|_| candidate.method == Method::Member);
+        let warnings = candidate.doubt.iter().chain(of_member);
+        notes.extend(warnings.map(|warning| format!("Warning: {warning}.")));
         if matches!(candidate.method, Method::Database | Method::Archive)
             && self.base().loses_v2_keys
         {

@@ -163,7 +163,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
     let verdict = peers.verdict(
         &survey,
         chosen.as_ref().ok(),
-        request.is_deliberate(),
+        survey.is_deliberate(),
         args.follow.is_some(),
     );
     let is_empty = survey.sources[0].is_empty();
@@ -341,5 +341,5 @@ fn build(
     if built.has_alarm {
         lines.push("Warning: the data has an alarm, which blocks writes until you run `varvectl alarm disarm`.".to_owned());
     }
-    Ok((lines, built.old_members))
+    Ok((lines, built.data.members))
 }

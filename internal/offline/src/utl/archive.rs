@@ -228,10 +228,9 @@ fn run_trial(
 /// v2 keys, and may exist in several histories.
 pub(super) fn with_advice(error: ReplayError, history: &str) -> anyhow::Error {
     match error {
-        ReplayError::NotReached { reached, .. } => anyhow!(
-            "{error}. To restore that point, use --timeline {} --to-index {}",
-            varve_syntax::escape(history),
-            reached.index
+        ReplayError::NotReached { index, .. } => anyhow!(
+            "{error}. To restore that point, use --timeline {} --to-index {index}",
+            varve_syntax::escape(history)
         ),
         _ => error.into(),
     }

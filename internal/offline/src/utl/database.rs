@@ -38,14 +38,9 @@ impl Target {
         })
     }
 
-    /// Waits up to `timeout` for another process to release the database; 0 waits indefinitely.
-    pub(super) fn open(&self, fs: &DynFs, timeout: Duration) -> Result<Box<dyn Engine>> {
+    /// Waits up to `lock_wait` for another process to release the database.
+    pub(super) fn open(&self, fs: &DynFs, lock_wait: Duration) -> Result<Box<dyn Engine>> {
         let (fs, path) = (fs.clone(), &self.path);
-        let lock_wait = if timeout.is_zero() {
-            Duration::MAX
-        } else {
-            timeout
-        };
         // Opening would create a missing database.
         fs.metadata(path)
             .with_context(|| format!("stat {}", path.display()))?;

@@ -19,26 +19,12 @@ pub(super) fn run(
     let file = DbFile::locate(path, timeout, console.is_watched())?;
     file.warn_of_caveats(None, console)?;
     let found = hash_kv(&file, revision)?;
-    let column = |title, field, key, value| Column {
-        title,
-        field,
-        key,
-        value,
-        shown: None,
-    };
     let columns = vec![
-        column("hash", "Hash", "hash", found.hash.into()),
-        column(
-            "hash revision",
-            "Hash revision",
-            "hashRevision",
-            found.at.into(),
-        ),
-        column(
-            "compact revision",
-            "Compact revision",
-            "compactRevision",
-            found.compacted.into(),
+        Column::new(["hash", "Hash", "hash"], found.hash),
+        Column::new(["hash revision", "Hash revision", "hashRevision"], found.at),
+        Column::new(
+            ["compact revision", "Compact revision", "compactRevision"],
+            found.compacted,
         ),
     ];
     print::row(columns, format, console)?;

@@ -13,7 +13,7 @@ use varve_settings::{Environment, certs_dir, parse_engine};
 use varve_state::recover::{self, BuildError, Built, Bump, ClusterId, NewCluster, Source};
 use varve_state::{Identity, InitialCluster, MemberPlace};
 use varve_syntax::{Url, shell};
-use varve_vfs::owner;
+use varve_vfs::{DynFs, owner};
 
 use crate::console::Console;
 
@@ -61,6 +61,7 @@ pub(super) struct NewMember {
 
 /// The member to create, as the server would derive it from the same flags.
 pub(super) struct Destination {
+    pub(super) fs: DynFs,
     place: MemberPlace,
     pub(super) new: NewCluster,
     cluster: InitialCluster,
@@ -97,6 +98,7 @@ impl NewMember {
         let mut new = NewCluster::new(identity, ClusterId::Derived, SystemTime::now());
         (new.bump, new.engine) = (bump, engine.unwrap_or(new.engine));
         Ok(Destination {
+            fs: owner::preserving_fs(),
             place: MemberPlace::new(member.data_dir.clone(), member.wal_dir.as_deref()),
             start: self.start(&member.data_dir, data_dir.is_some()),
             new,
@@ -199,7 +201,7 @@ impl Destination {
     }
 
     pub(super) fn check_is_empty(&self) -> Result<()> {
-        Ok(self.place.check_is_empty(&owner::preserving_fs())?)
+        Ok(self.place.check_is_empty(&self.fs)?)
     }
 
     pub(super) fn restore(
@@ -207,13 +209,7 @@ impl Destination {
         source: Source,
         progress: &mut dyn FnMut(u64),
     ) -> Result<Built, BuildError> {
-        recover::restore(
-            &owner::preserving_fs(),
-            source,
-            &self.place,
-            &self.new,
-            progress,
-        )
+        recover::restore(&self.fs, source, &self.place, &self.new, progress)
     }
 
     /// Prints the new revision, and what to do next. `same` tells the other members how to select the same data.

@@ -19,15 +19,15 @@ pub(super) enum Format {
 #[derive(Debug)]
 pub(super) struct Column {
     /// Heading in a table.
-    pub(super) title: &'static str,
+    title: &'static str,
     /// In `fields`.
-    pub(super) field: &'static str,
+    field: &'static str,
     /// In JSON.
-    pub(super) key: &'static str,
+    key: &'static str,
     /// What `fields` and JSON show.
-    pub(super) value: Json,
-    /// What people read, where that is something else.
-    pub(super) shown: Option<String>,
+    value: Json,
+    /// What people read.
+    shown: String,
 }
 
 impl Format {
@@ -46,28 +46,44 @@ impl Format {
 }
 
 impl Column {
-    fn value(&self) -> String {
-        match &self.value {
-            Json::String(text) => text.clone(),
-            other => other.to_string(),
+    pub(super) fn new([title, field, key]: [&'static str; 3], value: impl Into<Json>) -> Self {
+        let value = value.into();
+        let shown = plain(&value);
+        Self {
+            title,
+            field,
+            key,
+            value,
+            shown,
         }
     }
 
-    fn shown(&self) -> String {
-        self.shown.clone().unwrap_or_else(|| self.value())
+    pub(super) fn shown_as(self, shown: String) -> Self {
+        Self { shown, ..self }
     }
+}
+
+fn plain(value: &Json) -> String {
+    value
+        .as_str()
+        .map_or_else(|| value.to_string(), str::to_owned)
 }
 
 /// Prints a row.
 pub(super) fn row(columns: Vec<Column>, format: Format, console: &mut Console<'_>) -> Result<()> {
     match format {
         Format::Simple => {
-            let shown: Vec<_> = columns.iter().map(Column::shown).collect();
+            let shown: Vec<_> = columns.into_iter().map(|column| column.shown).collect();
             writeln!(console.out, "{}", shown.join(", "))?;
         }
         Format::Fields => {
             for column in &columns {
-                writeln!(console.out, "\"{}\" : {}", column.field, column.value())?;
+                writeln!(
+                    console.out,
+                    "\"{}\" : {}",
+                    column.field,
+                    plain(&column.value)
+                )?;
             }
         }
         Format::Json => {
@@ -81,7 +97,7 @@ pub(super) fn row(columns: Vec<Column>, format: Format, console: &mut Console<'_
         Format::Table => {
             let titles = columns.iter().map(|column| column.title);
             let mut table = Table::new(titles);
-            table.row(columns.iter().map(Column::shown));
+            table.row(columns.into_iter().map(|column| column.shown));
             write!(console.out, "{table}")?;
         }
     }

@@ -36,7 +36,7 @@ enum Keep {
 
 pub(super) fn run(
     args: &RepairMembers,
-    timeout: Duration,
+    lock_wait: Duration,
     console: &mut Console<'_>,
 ) -> Result<()> {
     let dir = DataDir::new(&args.data_dir, args.wal_dir.as_deref());
@@ -44,11 +44,6 @@ pub(super) fn run(
         Keep::Raft => Record::Raft,
         Keep::Database => Record::Database,
     });
-    let lock_wait = if timeout.is_zero() {
-        Duration::MAX
-    } else {
-        timeout
-    };
     let repair = |keep, trust_log| {
         repair_members(&owner::preserving_fs(), &dir, keep, trust_log, lock_wait)
             .with_context(|| format!("failed to repair the membership in {}", dir.root.display()))

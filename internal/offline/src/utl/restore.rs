@@ -8,7 +8,6 @@ use varve_archive::{Target, format_time};
 use varve_backend::Engine as _;
 use varve_state::recover::{ArchiveChecks, BuildError, Built, Source};
 use varve_state::replay::RollForward;
-use varve_vfs::owner;
 
 use super::archive::{describe, with_advice};
 use super::args::{FromWal, Recovery, Restore, one_file};
@@ -28,7 +27,7 @@ pub(super) fn from_file(args: &Restore, console: &mut Console<'_>) -> Result<()>
     file.check_is_restorable()?;
     file.warn_of_caveats(None, console)?;
     to.check_is_empty()?;
-    let source = snapshot(file, args.skip_hash_check, None, console)?;
+    let source = snapshot(file, args.skip_hash_check, None, &to, console)?;
     let name = source.name.clone();
     let built = to.restore(source, &mut |_| ())?;
     for warning in &built.data.warnings {
@@ -112,7 +111,7 @@ fn with_wal(
     let file = args.flags.locate(file)?;
     file.check_is_restorable()?;
     let wal = read_wal(args, target, console)?;
-    let source = snapshot(file, args.skip_hash_check, Some(wal), console)?;
+    let source = snapshot(file, args.skip_hash_check, Some(wal), to, console)?;
     let built = to
         .restore(source, &mut |_| ())
         .map_err(|error| match error {
@@ -180,6 +179,7 @@ fn snapshot(
     file: DbFile,
     skip_hash_check: bool,
     wal: Option<RollForward>,
+    to: &Destination,
     console: &Console<'_>,
 ) -> Result<Source> {
     let bytes = match file.lsm()? {
@@ -192,15 +192,7 @@ fn snapshot(
     } else {
         image::copy_file
     };
-    let copy = move |to: &Path| {
-        let written = write(
-            &owner::preserving_fs(),
-            &file,
-            to,
-            skip_hash_check,
-            &mut progress,
-        );
-        Ok(written?)
-    };
+    let fs = to.fs.clone();
+    let copy = move |to: &Path| Ok(write(&fs, &file, to, skip_hash_check, &mut progress)?);
     Ok(Source::snapshot(name, copy, wal))
 }

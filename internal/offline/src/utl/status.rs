@@ -43,42 +43,13 @@ pub(super) fn run(
     verdict.require_restorable(console)?;
     verdict.warn_of_origin(console)?;
     let status = read(&file)?;
+    let (hash, bytes) = (status.hash, status.bytes);
     let columns = vec![
-        Column {
-            title: "hash",
-            field: "Hash",
-            key: "hash",
-            value: status.hash.into(),
-            shown: Some(format!("{:x}", status.hash)),
-        },
-        Column {
-            title: "revision",
-            field: "Revision",
-            key: "revision",
-            value: status.revision.into(),
-            shown: None,
-        },
-        Column {
-            title: "total keys",
-            field: "Keys",
-            key: "totalKey",
-            value: status.keys.len().into(),
-            shown: None,
-        },
-        Column {
-            title: "total size",
-            field: "Size",
-            key: "totalSize",
-            value: status.bytes.into(),
-            shown: Some(human_bytes(status.bytes)),
-        },
-        Column {
-            title: "version",
-            field: "Version",
-            key: "version",
-            value: status.version.into(),
-            shown: None,
-        },
+        Column::new(["hash", "Hash", "hash"], hash).shown_as(format!("{hash:x}")),
+        Column::new(["revision", "Revision", "revision"], status.revision),
+        Column::new(["total keys", "Keys", "totalKey"], status.keys.len()),
+        Column::new(["total size", "Size", "totalSize"], bytes).shown_as(human_bytes(bytes)),
+        Column::new(["version", "Version", "version"], status.version),
     ];
     print::row(columns, format, console)
 }

@@ -3,43 +3,22 @@ use varve_archive::{ArchiveError, format_time};
 use varve_machine::StartError;
 use varve_raftnode::Fatal;
 
-use crate::replay::offline::Recovered;
-
-/// The point that a replay reached.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Reached {
-    /// The last entry applied.
-    pub index: u64,
-    /// The store's revision.
-    pub revision: i64,
-    /// The Unix time of that state, in milliseconds.
-    pub time_ms: u64,
-}
-
-impl From<&Recovered> for Reached {
-    fn from(recovered: &Recovered) -> Self {
-        Self {
-            index: recovered.position.index,
-            revision: recovered.position.revision,
-            time_ms: recovered.time_ms,
-        }
-    }
-}
-
 /// A failed restore.
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ReplayError {
     /// Data before the target is missing or corrupt, or the target time is uncertain.
     #[error(
-        "{missing}; the nearest earlier recovery point is revision {} at {}",
-        reached.revision, format_time(reached.time_ms)
+        "{missing}; the nearest earlier recovery point is revision {revision} at {}",
+        format_time(*time_ms)
     )]
     NotReached {
         /// The obstacle.
         missing: ArchiveError,
-        /// The last exact point.
-        reached: Reached,
+        /// The last exact point, with its Unix time in milliseconds.
+        index: u64,
+        revision: i64,
+        time_ms: u64,
     },
     /// The archive could not be read.
     #[error(transparent)]
@@ -48,12 +27,11 @@ pub enum ReplayError {
     #[error(transparent)]
     Member(#[from] StartError),
     /// The archived cluster had other members, which may still be running.
-    #[error("at revision {} the cluster had other members: {others}", reached.revision)]
+    #[error("at revision {revision} the cluster had other members: {others}")]
     NotAlone {
         /// Their IDs.
         others: String,
-        /// The point reached.
-        reached: Reached,
+        revision: i64,
     },
     /// An entry could not be applied, or gave a different result than on the live member.
     #[error("failed to apply entry {index}: {error}")]
@@ -69,7 +47,6 @@ pub enum ReplayError {
          with --timeline {parent} --to-index {index} and their --bump-revision, if they had one. To restore all members \
          again, pass --timeline {history} to each"
     )]
-    #[non_exhaustive]
     AlreadyRestored {
         /// The new history.
         history: String,
@@ -78,4 +55,9 @@ pub enum ReplayError {
         /// The index to which they were restored.
         index: u64,
     },
+}
+
+pub(super) fn failed_entry(index: u64, cause: impl Into<Fatal>) -> ReplayError {
+    let error = cause.into();
+    ReplayError::Entry { index, error }
 }

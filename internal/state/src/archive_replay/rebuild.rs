@@ -3,13 +3,13 @@ use std::path::{Path, PathBuf};
 
 use varve_archive::{Chain, Position};
 use varve_machine::StartError;
-use varve_machine::apply::conf_change::{Verdicts, conf_state, has_listed};
+use varve_machine::apply::conf_change::{conf_state, has_listed};
 use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
-use super::outcome::ReplayError;
-use super::replay::{apply, apply_chain, open};
+use super::outcome::{ReplayError, failed_entry};
+use super::replay::{apply, start};
 use crate::layout::DB;
 
 /// Consecutive committed entries, which need not fit in memory.
@@ -50,16 +50,15 @@ impl Rebuild<'_> {
     /// Returns the path of the new database. Without a `chain`, the entries must continue the state in `dir`, and
     /// all work happens on the calling thread, so the result is deterministic.
     pub fn run(&self, chain: Option<&mut Chain>) -> Result<PathBuf, ReplayError> {
-        let path = self.dir.join(DB);
-        let failed = |index, error: &str| ReplayError::Entry {
-            index,
-            error: error.into(),
-        };
-        let mut applier = if let Some(chain) = chain {
-            let mut base = chain.fetch_base(self.fs, &path, &mut |_| ())?;
-            let mut applier = open(self.fs, self.dir, Some(&base), false)?;
-            applier.parts.verdicts = self.verdicts();
-            let reached = apply_chain(&mut applier, chain, &mut base, &mut |_| ())?.position;
+        let (members, known_to) = (self.members.cloned(), self.index);
+        let verdicts = Box::new(move |index, id, _: &Cluster| {
+            index > known_to || members.as_ref().is_none_or(|it| has_listed(it, id))
+        });
+        let is_archived = chain.is_some();
+        let (mut applier, archived, _) =
+            start(self.fs, self.dir, chain, Some(verdicts), &mut |_| ())?;
+        if is_archived {
+            let reached = archived.position;
             let mut own = Position::default();
             self.entries.each(&mut |entry| {
                 if entry.index <= reached.index {
@@ -68,16 +67,12 @@ impl Rebuild<'_> {
                 Ok(())
             })?;
             if own != reached || !own.has_fingerprint() {
-                return Err(failed(
+                return Err(failed_entry(
                     reached.index,
                     "the WAL does not contain this archived entry",
                 ));
             }
-            applier
-        } else {
-            open(self.fs, self.dir, None, true)?
-        };
-        applier.parts.verdicts = self.verdicts();
+        }
         self.entries.each(&mut |entry| {
             let index = entry.index;
             if index == applier.applied + 1 && index <= self.index {
@@ -86,7 +81,7 @@ impl Rebuild<'_> {
             Ok(())
         })?;
         if applier.applied < self.index {
-            return Err(failed(
+            return Err(failed_entry(
                 applier.applied + 1,
                 "the WAL no longer contains this entry",
             ));
@@ -96,19 +91,12 @@ impl Rebuild<'_> {
                 conf_state(members) != conf_state(&applier.parts.cluster.read())
             })
         {
-            return Err(failed(
+            return Err(failed_entry(
                 self.index,
                 "the replay does not reproduce the committed membership",
             ));
         }
         applier.parts.store.close().map_err(StartError::from)?;
-        Ok(path)
-    }
-
-    fn verdicts(&self) -> Box<dyn Verdicts> {
-        let (members, known_to) = (self.members.cloned(), self.index);
-        Box::new(move |index, id, _: &Cluster| {
-            index > known_to || members.as_ref().is_none_or(|it| has_listed(it, id))
-        })
+        Ok(self.dir.join(DB))
     }
 }

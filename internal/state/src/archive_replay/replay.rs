@@ -5,7 +5,7 @@ use varve_archive::{ArchiveError, Base, Chain, Checkpoint, Target};
 use varve_backend::{Backend, BackendOptions};
 use varve_machine::StartError;
 use varve_machine::apply::Applier;
-use varve_machine::apply::conf_change::learner_count;
+use varve_machine::apply::conf_change::{Verdicts, learner_count};
 use varve_machine::apply::v2_store::has_user_data;
 use varve_mvcc::store::Store;
 use varve_proto::raftpb::Entry;
@@ -13,21 +13,26 @@ use varve_raftnode::membership::Cluster;
 use varve_v2store::Store as V2Store;
 use varve_vfs::DynFs;
 
-use super::outcome::ReplayError;
+use super::outcome::{ReplayError, failed_entry};
 use crate::database::{Database, EngineOptions, consistent_index};
 use crate::layout::DB;
 use crate::replay::Log;
 use crate::replay::offline::{
-    Recovered, Replayed, applier_without_log, apply_entry, finish_compaction, open_store,
+    Recovered, applier_without_log, apply_entry, finish_compaction, invalid_base,
 };
 
-/// What a replay needs in addition to the database.
-#[derive(serde::Deserialize)]
-struct ExtraState<'a> {
-    /// The archived member's limit, for learners whose entries carry none.
-    max_learners: usize,
-    #[serde(borrow)]
-    v2: &'a serde_json::value::RawValue,
+/// What a replay needs in addition to the database: the v2 store, and the archived member's limit for learners whose
+/// entries carry none.
+pub(crate) fn parse_extra(json: &str) -> Result<(V2Store, usize), StartError> {
+    #[derive(serde::Deserialize)]
+    struct Extra<'a> {
+        max_learners: usize,
+        #[serde(borrow)]
+        v2: &'a serde_json::value::RawValue,
+    }
+    let extra: Extra<'_> = serde_json::from_str(json).map_err(invalid_base)?;
+    let v2 = V2Store::from_json(extra.v2.get().as_bytes()).map_err(invalid_base)?;
+    Ok((v2, extra.max_learners))
 }
 
 /// Replays the chain in the empty directory `scratch`, and compares the result with the hashes that the live member
@@ -38,7 +43,7 @@ pub fn trial_restore(
     scratch: &Path,
     progress: &mut dyn FnMut(u64),
 ) -> Result<Recovered, ReplayError> {
-    Ok(replay(fs, scratch, Some(chain), None, true, progress)?.recovered)
+    replay(fs, scratch, Some(chain), None, true, progress)
 }
 
 /// Creates `dir/db` from the chain, or else from the empty state, and continues with `wal` up to its index. Fails if that
@@ -50,19 +55,8 @@ pub(crate) fn replay(
     wal: Option<(&Log, u64)>,
     hashes_result: bool,
     progress: &mut dyn FnMut(u64),
-) -> Result<Replayed, ReplayError> {
-    let (mut recovered, mut version_1) = (Recovered::default(), None);
-    let mut applier = if let Some(chain) = chain {
-        let mut base = chain.fetch_base(fs, &dir.join(DB), progress)?;
-        let mut applier = open(fs, dir, Some(&base), false)?;
-        recovered = apply_chain(&mut applier, chain, &mut base, progress)?;
-        recovered.warnings.extend(chain.doubt());
-        recovered.skipped = chain.skipped();
-        version_1 = base.extra.is_none().then(|| chain.target());
-        applier
-    } else {
-        open(fs, dir, None, false)?
-    };
+) -> Result<Recovered, ReplayError> {
+    let (mut applier, mut recovered, version_1) = start(fs, dir, chain, None, progress)?;
     let store = applier.parts.store.clone();
     if let Some((log, last)) = wal {
         for entry in log.between(applier.applied, last) {
@@ -76,9 +70,10 @@ pub(crate) fn replay(
     }
     (finish_compaction(&store).and_then(|()| store.close())).map_err(StartError::from)?;
 
-    let mut v2 = std::mem::take(&mut *applier.parts.v2.write());
+    recovered.members = Some(applier.parts.cluster.read().clone());
+    recovered.v2 = std::mem::take(&mut *applier.parts.v2.write());
     if let Some(target) = version_1 {
-        if has_user_data(&std::mem::take(&mut v2)) || !applier.rows_are_authoritative {
+        if has_user_data(&std::mem::take(&mut recovered.v2)) || !applier.rows_are_authoritative {
             recovered.warnings.push(
                 "a version 1 archive cannot restore v2 API keys; any that existed are lost"
                     .to_owned(),
@@ -88,21 +83,36 @@ pub(crate) fn replay(
             recovered.warnings.push("a version 1 archive has no record of partitions or clock steps; check the restored revision".to_owned());
         }
     }
-    let cluster = applier.parts.cluster.read().clone();
-    Ok(Replayed {
-        recovered,
-        cluster,
-        v2,
-    })
+    Ok(recovered)
+}
+
+/// Opens the state machine at the target of `chain`, or else on the database in `dir`, which may be missing. `verdicts`
+/// replace those of the archived member. Also returns the target if the archive has version 1.
+pub(super) fn start(
+    fs: &DynFs,
+    dir: &Path,
+    chain: Option<&mut Chain>,
+    verdicts: Option<Box<dyn Verdicts>>,
+    progress: &mut dyn FnMut(u64),
+) -> Result<(Applier, Recovered, Option<Target>), ReplayError> {
+    let Some(chain) = chain else {
+        return Ok((open(fs, dir, None, verdicts)?, Recovered::default(), None));
+    };
+    let mut base = chain.fetch_base(fs, &dir.join(DB), progress)?;
+    let mut applier = open(fs, dir, Some(&base), verdicts)?;
+    let mut recovered = apply_chain(&mut applier, chain, &mut base, progress)?;
+    recovered.warnings.extend(chain.doubt());
+    recovered.skipped = chain.skipped();
+    let version_1 = base.extra.is_none().then(|| chain.target());
+    Ok((applier, recovered, version_1))
 }
 
 pub(super) fn apply(applier: &mut Applier, entry: &Entry) -> Result<(), ReplayError> {
-    let index = entry.index;
-    apply_entry(applier, entry).map_err(|error| ReplayError::Entry { index, error })?;
+    apply_entry(applier, entry).map_err(|error| failed_entry(entry.index, error))?;
     Ok(finish_compaction(&applier.parts.store).map_err(StartError::from)?)
 }
 
-pub(super) fn apply_chain(
+fn apply_chain(
     applier: &mut Applier,
     chain: &mut Chain,
     base: &mut Base,
@@ -142,8 +152,8 @@ pub(super) fn apply_chain(
         }
         let (live, replayed) = (chain.position().revision, recovered.position.revision);
         if live != 0 && live != replayed {
-            return Err(diverged(
-                &recovered,
+            return Err(failed_entry(
+                recovered.position.index,
                 format!("the replay reached revision {replayed}, but the member was at {live}"),
             ));
         }
@@ -156,17 +166,12 @@ fn stopped(error: ArchiveError, recovered: &Recovered) -> ReplayError {
     if error.is_data_loss() || matches!(error, ArchiveError::UncertainTime { .. }) {
         ReplayError::NotReached {
             missing: error,
-            reached: recovered.into(),
+            index: recovered.position.index,
+            revision: recovered.position.revision,
+            time_ms: recovered.time_ms,
         }
     } else {
         error.into()
-    }
-}
-
-fn diverged(recovered: &Recovered, what: String) -> ReplayError {
-    ReplayError::Entry {
-        index: recovered.position.index,
-        error: what.into(),
     }
 }
 
@@ -185,8 +190,8 @@ fn compare_hashes(
         let hash = hash.map_err(StartError::from)?;
         let hash = hash.expect("the scan is never interrupted").hash;
         if hash != live.hash {
-            return Err(diverged(
-                recovered,
+            return Err(failed_entry(
+                recovered.position.index,
                 format!(
                     "the hash at revision {} is {hash}, but the member's was {}. If the members had different data, move the \
                      wrong member's timelines out of the archive",
@@ -200,42 +205,32 @@ fn compare_hashes(
 }
 
 /// Opens the state machine of the archived member, with its original membership: conf changes advance the v2 index.
-/// Without a base, the state is empty. With `manual`, commits happen on the calling thread too.
-pub(super) fn open(
+/// Without a base, commits happen on the calling thread too.
+fn open(
     fs: &DynFs,
     dir: &Path,
     base: Option<&Base>,
-    manual: bool,
+    verdicts: Option<Box<dyn Verdicts>>,
 ) -> Result<Applier, StartError> {
-    let invalid = |error: &dyn std::fmt::Display| {
-        StartError::Other(format!("invalid base snapshot: {error}"))
-    };
-    let database = Database::find(fs, dir, None, EngineOptions::for_quota(0))?;
-    let engine = database.open()?;
+    let engine = Database::find(fs, dir, None, EngineOptions::for_quota(0))?.open()?;
     let durable_index = consistent_index(&*engine)?;
-    let backend = BackendOptions {
-        manual,
+    let options = BackendOptions {
+        manual: base.is_none(),
         ..BackendOptions::default()
     };
-    let store = open_store(Backend::open(engine, backend)?, true)?;
-    if base.is_some_and(|base| {
-        (durable_index, store.revision()) != (base.position.index, base.position.revision)
-    }) {
-        return Err(invalid(&"its index or revision does not match its name"));
+    let extra = base.and_then(|base| base.extra.as_deref());
+    let (v2, limit) = extra.map(parse_extra).transpose()?.unzip();
+    let mut applier = applier_without_log(Backend::open(engine, options)?, v2, durable_index)?;
+    let found = (durable_index, applier.parts.store.revision());
+    if base.is_some_and(|base| found != (base.position.index, base.position.revision)) {
+        return Err(invalid_base(
+            "its index or revision does not match its name",
+        ));
     }
-    let extra: Option<ExtraState<'_>> = base
-        .and_then(|base| base.extra.as_deref())
-        .map(serde_json::from_str)
-        .transpose()
-        .map_err(|error| invalid(&error))?;
-    let v2 = extra.as_ref().map(|extra| {
-        let mut v2 = V2Store::new();
-        v2.recover(extra.v2.get().as_bytes()).map(|()| v2)
-    });
-    let v2 = v2.transpose().map_err(|error| invalid(&error))?;
-    let max_learners = extra.map_or(usize::MAX, |extra| extra.max_learners);
-    let verdicts = move |_, _, cluster: &Cluster| learner_count(cluster) < max_learners;
-    applier_without_log(store, database, v2, durable_index, Box::new(verdicts))
+    let archived =
+        move |_, _, cluster: &Cluster| limit.is_none_or(|it| learner_count(cluster) < it);
+    applier.parts.verdicts = verdicts.unwrap_or_else(|| Box::new(archived));
+    Ok(applier)
 }
 
 #[cfg(test)]

@@ -34,13 +34,13 @@ fn create(
     place: &MemberPlace,
     fill: impl FnOnce(&Path) -> Result<(), StartError>,
 ) -> Result<(), StartError> {
-    create_with(fs, place, &identity(), |staged| {
+    create_with(fs, place, |staged| {
         fill(&staged.db())?;
         let engine =
             BtreeEngine::open_unverified(fs.clone(), staged.db(), BtreeOptions::default())?;
         adopt(&engine, &identity(), Some(1007))?;
-        let (cluster_id, v2) = (1, None);
-        Ok((InitialState { cluster_id, v2 }, ()))
+        drop(engine);
+        write_log(fs, staged, &identity(), 1, V2Store::new())
     })
 }
 

@@ -4,28 +4,25 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use varve_archive::{Origin, Position, Target};
-use varve_backend::{Direction, Engine, KeyRange, Snapshot, copy};
+use varve_backend::{Direction, Engine, KeyRange, copy};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
-use varve_machine::apply::compat::check_cluster_version;
-use varve_machine::apply::downgrade::Downgrade;
 use varve_machine::apply::stored_cluster::Rows;
 use varve_machine::apply::v2_store::has_user_data;
-use varve_machine::{CompatVersion, EngineKind, StartError};
+use varve_machine::{EngineKind, StartError};
 use varve_mvcc::schema;
 use varve_raftnode::Fatal;
-use varve_raftnode::membership::{Cluster, to_json};
-use varve_v2store::Store as V2Store;
+use varve_raftnode::membership::to_json;
 use varve_vfs::durable;
 
 use super::candidate::Method;
 use super::provenance::Recovery;
-use super::source::{Wal, hash_contents, last_position};
+use super::source::{Stopped, Wal, check_version, hash_contents, last_position};
 use super::{Bump, Chosen, Provenance};
 use crate::archive_replay::outcome::ReplayError;
 use crate::archive_replay::replay::replay;
 use crate::database::{Database, EngineOptions};
 use crate::layout::{DB, DataDir, REPLAY_SCRATCH, unusable};
-use crate::new_cluster::{Identity, InitialState, MemberPlace, adopt, create_with};
+use crate::new_cluster::{Identity, MemberPlace, adopt, create_with, write_log};
 use crate::replay::offline::Recovered;
 use crate::replay::{Error as WalError, RollForward};
 
@@ -59,15 +56,13 @@ pub struct NewCluster {
 /// The result of [`Chosen::build`].
 #[derive(Clone, Debug)]
 pub struct Built {
-    /// The data, with its revision before the bump.
+    /// The data, with its revision before the bump. Only the build finds the members of an archive.
     pub data: Recovered,
     pub cluster_id: u64,
     pub revision: i64,
     /// The size that counts against the quota.
     pub bytes: u64,
     pub has_alarm: bool,
-    /// The members in the data. Only the build finds those of an archive.
-    pub old_members: Option<Cluster>,
     restore_id: Option<u64>,
 }
 
@@ -81,17 +76,6 @@ pub enum BuildError {
     Snapshot(Fatal),
     #[error(transparent)]
     Member(#[from] StartError),
-}
-
-/// The data before it is adopted by the new cluster.
-#[derive(Default)]
-struct Filled {
-    /// `None` for a snapshot that nothing was applied to.
-    replayed: Option<Recovered>,
-    /// `None` for a B+tree file without checksums.
-    database: Option<Database>,
-    v2: Option<V2Store>,
-    members: Option<Cluster>,
 }
 
 impl NewCluster {
@@ -152,25 +136,41 @@ impl Chosen<'_> {
         progress: &mut dyn FnMut(u64),
     ) -> Result<Built, BuildError> {
         let fs = &self.survey.request.fs;
-        create_with(fs, place, &new.identity, |staged| {
-            let mut filled = self.fill(staged, &new.identity, progress)?;
-            let v2 = filled.v2.take().filter(has_user_data);
-            let mut built = self.adopt(staged, filled, new)?;
+        create_with(fs, place, |staged| {
+            let replayed = match (self.stopped(), self.candidate.method) {
+                (Some(member), _) => Some(member.copy_to(&staged.snap, progress)?),
+                (_, Method::Database) => self.roll_forward(&staged.db(), progress)?,
+                _ => Some(self.replay(staged, &new.identity, progress)?),
+            };
+            let mut built = self.adopt(staged, replayed, new)?;
             self.record(staged, &built, new)?;
             let database = Database::find(fs, &staged.snap, None, new.options.clone())?;
             if database.kind != new.engine {
                 built.bytes = database.convert(new.engine, &mut |_| ())?.bytes_after;
             }
-            let cluster_id = built.cluster_id;
-            Ok((InitialState { cluster_id, v2 }, built))
+            let v2 = Some(std::mem::take(&mut built.data.v2)).filter(has_user_data);
+            write_log(
+                fs,
+                staged,
+                &new.identity,
+                built.cluster_id,
+                v2.unwrap_or_default(),
+            )?;
+            Ok(built)
         })
     }
 
-    /// Gives the database its new members and revision.
+    /// The member whose files are copied. Any other source gives a B+tree file without checksums.
+    fn stopped(&self) -> Option<&Stopped> {
+        let (member, _) = self.base().member.as_ref()?;
+        (self.candidate.method == Method::Member).then_some(member)
+    }
+
+    /// Gives the database its new members and revision. `replayed` is `None` for a snapshot that nothing was applied to.
     fn adopt(
         &self,
         staged: &DataDir,
-        filled: Filled,
+        replayed: Option<Recovered>,
         new: &NewCluster,
     ) -> Result<Built, StartError> {
         let options = BtreeOptions {
@@ -180,12 +180,12 @@ impl Chosen<'_> {
             ..BtreeOptions::default()
         };
         let fs = self.survey.request.fs.clone();
-        let engine: Arc<dyn Engine> = match &filled.database {
-            Some(database) => database.open()?,
+        let engine: Arc<dyn Engine> = match self.stopped() {
+            Some(member) => member.database_in(&staged.snap).open()?,
             None => Arc::new(BtreeEngine::open_unverified(fs, staged.db(), options)?),
         };
-        let (snapshot, is_replayed) = (engine.snapshot()?, filled.replayed.is_some());
-        let mut data = filled.replayed.unwrap_or_default();
+        let (snapshot, is_replayed) = (engine.snapshot()?, replayed.is_some());
+        let mut data = replayed.unwrap_or_default();
         if !is_replayed {
             data.position = last_position(&*snapshot)?;
         }
@@ -210,14 +210,20 @@ impl Chosen<'_> {
                  --bump-revision unless no client remembers that"
             ));
         }
-        data.warnings.extend(version_warning(&*snapshot)?);
+        // Only a warning, because the etcd release that saved a snapshot can use its restore.
+        let version = snapshot.get(schema::CLUSTER, b"clusterVersion")?;
+        if let Err(error) =
+            check_version(version.as_deref().map(String::from_utf8_lossy).as_deref())
+        {
+            data.warnings.push(error.to_string());
+        }
         let has_alarm = snapshot
             .scan(schema::ALARM, &KeyRange::all(), Direction::Forward)?
             .next()?
             .is_some();
-        let old_members = filled
-            .members
-            .or_else(|| Some(Rows::of_snapshot(&*snapshot).ok()?.cluster));
+        if data.members.is_none() {
+            data.members = Rows::of_snapshot(&*snapshot).ok().map(|it| it.cluster);
+        }
         let is_shared = new.is_restore() && new.has_peers();
         let mut seed = new.identity.cluster_id();
         // An archive's position identifies its whole history. Snapshots with different contents can share a position.
@@ -233,7 +239,6 @@ impl Chosen<'_> {
             revision: revision.unwrap_or(position.revision),
             bytes: engine.sizes().total_bytes,
             has_alarm,
-            old_members,
             restore_id: is_shared.then(|| position.cluster_id(seed, ANY_REVISION)),
         })
     }
@@ -253,20 +258,13 @@ impl Chosen<'_> {
             self.origin(position, built.cluster_id)
                 .save(fs, &staged.member())?;
         }
-        let (source_end, source_revision, served_revision) = match &base.unserved {
-            Some(it) => (
-                it.provenance.source_end,
-                it.provenance.source_revision,
-                it.served_revision,
-            ),
-            None if self.candidate.log_end.1 > 0 => {
-                (self.candidate.log_end, position.revision, position.revision)
-            }
-            None => (
-                (position.term, position.index),
-                position.revision,
-                position.revision,
-            ),
+        let mut source_end = self.served().end;
+        if source_end.1 == 0 && base.unserved.is_none() {
+            source_end = (position.term, position.index);
+        }
+        let (source_revision, served_revision) = match &base.unserved {
+            Some(it) => (it.provenance.source_revision, it.served_revision),
+            None => (position.revision, position.revision),
         };
         let recovery = Recovery {
             provenance: Provenance {
@@ -277,7 +275,7 @@ impl Chosen<'_> {
                 source_revision,
                 restore_id: built.restore_id,
             },
-            source_members: self.members().or(built.old_members.as_ref()).cloned(),
+            source_members: base.members().or(built.data.members.as_ref()).cloned(),
             replaced_members: self.survey.own_members().cloned(),
             served_revision: served_revision.max(self.survey.own_end().revision),
             is_restore: new.is_restore(),
@@ -287,35 +285,12 @@ impl Chosen<'_> {
         Ok(written.map_err(unusable(&path))?)
     }
 
-    fn fill(
-        &self,
-        staged: &DataDir,
-        identity: &Identity,
-        progress: &mut dyn FnMut(u64),
-    ) -> Result<Filled, BuildError> {
-        match (self.candidate.method, &self.base().member) {
-            (Method::Member, Some((member, _))) => {
-                let (database, mut replayed) = member.copy_to(&staged.snap, progress)?;
-                // The plan has shown them.
-                replayed.recovered.warnings.clear();
-                Ok(Filled {
-                    replayed: Some(replayed.recovered),
-                    database: Some(database),
-                    v2: Some(replayed.v2),
-                    members: Some(replayed.cluster),
-                })
-            }
-            (Method::Database, _) => self.roll_forward(&staged.db(), progress),
-            _ => self.replay(staged, identity, progress),
-        }
-    }
-
     /// Begins with a snapshot or a database, which it writes to `path` as a B+tree file.
     fn roll_forward(
         &self,
         path: &Path,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<Filled, BuildError> {
+    ) -> Result<Option<Recovered>, BuildError> {
         let (request, base) = (self.survey.request, self.base());
         let mut wal = None;
         if let Some(given) = &base.snapshot {
@@ -346,10 +321,7 @@ impl Chosen<'_> {
             });
         }
         let rolled = wal.map(|mut it| it.apply_to(&request.fs, path));
-        Ok(Filled {
-            replayed: rolled.transpose()?,
-            ..Filled::default()
-        })
+        Ok(rolled.transpose()?)
     }
 
     /// Begins with the archive, or else with the empty state.
@@ -358,7 +330,7 @@ impl Chosen<'_> {
         staged: &DataDir,
         identity: &Identity,
         progress: &mut dyn FnMut(u64),
-    ) -> Result<Filled, BuildError> {
+    ) -> Result<Recovered, BuildError> {
         let (fs, scratch) = (&self.survey.request.fs, staged.snap.join(REPLAY_SCRATCH));
         fs.create_dir_all(&scratch, 0o700)
             .map_err(unusable(&scratch))?;
@@ -367,28 +339,17 @@ impl Chosen<'_> {
         let wal = log.as_ref().map(|log| (log, self.candidate.log_end.1));
         let (archived, mut total) = (self.base().archive.as_ref(), 0);
         let mut chain = archived.map(|it| it.chain.borrow_mut());
-        let replayed = replay(
-            fs,
-            &scratch,
-            chain.as_deref_mut(),
-            wal,
-            false,
-            &mut |bytes| {
-                total += bytes;
-                progress(total);
-            },
-        )?;
+        let mut add = |bytes| {
+            total += bytes;
+            progress(total);
+        };
+        let replayed = replay(fs, &scratch, chain.as_deref_mut(), wal, false, &mut add)?;
         drop(chain);
         archived.map_or(Ok(()), |it| it.check_members(&replayed, identity))?;
         (fs.rename(&scratch.join(DB), &staged.db()))
             .and_then(|()| fs.remove_dir_all(&scratch))
             .map_err(unusable(&scratch))?;
-        Ok(Filled {
-            replayed: Some(replayed.recovered),
-            database: None,
-            v2: Some(replayed.v2),
-            members: Some(replayed.cluster),
-        })
+        Ok(replayed)
     }
 
     /// Makes the new cluster supersede the old one in the member's archive, whatever the source of the data.
@@ -406,18 +367,4 @@ impl Chosen<'_> {
         // The archive may be unreadable now, and a snapshot does not name its cluster.
         origin.replacing_all(request.archive.is_some())
     }
-}
-
-/// Only a warning, because the etcd release that saved a snapshot can use its restore.
-fn version_warning(snapshot: &dyn Snapshot) -> Result<Option<String>, StartError> {
-    let ([.., newest], version) = (
-        CompatVersion::ALL,
-        snapshot.get(schema::CLUSTER, b"clusterVersion")?,
-    );
-    let check = |it: &[u8]| {
-        check_cluster_version(newest, &String::from_utf8_lossy(it), &Downgrade::default())
-    };
-    Ok(version
-        .and_then(|it| check(&it).err())
-        .map(|error| error.to_string()))
 }

@@ -29,9 +29,8 @@ pub(super) struct Served {
     pub(super) cluster_id: Option<u64>,
     /// The term and the index of the last entry.
     pub(super) end: (u64, u64),
-    /// The revision of the base, or 0 if it is unknown.
-    pub(super) min_revision: i64,
-    pub(super) max_revision: i64,
+    /// The bounds of its last revision. The lower one is the base's, or 0 if it is unknown.
+    pub(super) revisions: (i64, i64),
 }
 
 /// A state that a recovery could create. Sources are identified by their positions.
@@ -45,8 +44,8 @@ pub(super) struct Candidate {
     pub(super) log_end: (u64, u64),
     /// The last entry that is known to be committed.
     pub(super) committed: Position,
-    base_revision: i64,
-    pub(super) highest_revision: i64,
+    /// The bounds of the last revision in its own log.
+    pub(super) revisions: (i64, i64),
     pub(super) doubt: Option<String>,
 }
 
@@ -169,8 +168,8 @@ fn continuation(
                 scratch: &request.scratch,
                 allows_unproven: false,
             };
-            match inputs.prove() {
-                Ok(()) => true,
+            match inputs.verify() {
+                Ok(_) => true,
                 Err(error @ (Error::Input(_) | Error::Storage(_))) => return Err(error),
                 Err(_) => false,
             }
@@ -192,16 +191,17 @@ impl Candidate {
             let is_better = commit > start.index || !start.has_fingerprint();
             wal.scan.at(commit.max(start.index)).filter(|_| is_better)
         });
+        let entries = end.1.saturating_sub(start.index);
         Self {
             method,
             base,
             wal: wal.map(|(at, _)| at),
             log_end: end,
             committed: logged.unwrap_or(start),
-            base_revision: start.revision,
-            highest_revision: start
-                .revision
-                .saturating_add_unsigned(end.1.saturating_sub(start.index)),
+            revisions: (
+                start.revision,
+                start.revision.saturating_add_unsigned(entries),
+            ),
             doubt: source.doubt.clone(),
         }
     }
@@ -211,11 +211,10 @@ impl Candidate {
         match target {
             Target::Index(index) => self.log_end.1 == index,
             Target::Revision(revision) => {
-                let may_reach = (self.base_revision..=self.highest_revision).contains(&revision);
+                let may_reach = (self.revisions.0..=self.revisions.1).contains(&revision);
                 // Only the replay finds the index.
                 (self.log_end, self.committed) = Default::default();
-                (self.base_revision, self.committed.revision) = (revision, revision);
-                self.highest_revision = revision;
+                (self.revisions, self.committed.revision) = ((revision, revision), revision);
                 may_reach
             }
             _ => true,
@@ -232,18 +231,16 @@ impl Candidate {
     }
 
     pub(super) fn served(&self, sources: &[Source]) -> Served {
-        match &sources[self.base].unserved {
-            Some(recovery) => Served {
-                cluster_id: recovery.provenance.source_cluster_id,
-                end: recovery.provenance.source_end,
-                min_revision: recovery.provenance.source_revision,
-                max_revision: recovery.provenance.source_revision,
+        match sources[self.base].unserved.as_ref().map(|it| it.provenance) {
+            Some(it) => Served {
+                cluster_id: it.source_cluster_id,
+                end: it.source_end,
+                revisions: (it.source_revision, it.source_revision),
             },
             None => Served {
                 cluster_id: self.log_cluster_id(sources),
                 end: self.log_end,
-                min_revision: self.base_revision,
-                max_revision: self.highest_revision,
+                revisions: self.revisions,
             },
         }
     }

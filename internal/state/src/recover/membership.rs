@@ -3,17 +3,17 @@
 //! An archive's base records the members beside its database, so only that record and the later entries are read.
 use std::error::Error;
 
-use varve_archive::{Archive, Chain, Repository, Target};
+use varve_archive::{Chain, Target};
 use varve_machine::apply::conf_change::{preview, promoted};
 use varve_machine::apply::v2::{changes_v2, request_in};
 use varve_proto::etcdserverpb::InternalRaftRequest;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::{Attributes, Cluster};
-use varve_v2store::Store as V2Store;
 
 use super::candidate::Method;
 use super::{Chosen, Survey};
+use crate::archive_replay::replay::parse_extra;
 use crate::stored_log::is_conf_change;
 
 type Failure = Box<dyn Error>;
@@ -96,7 +96,7 @@ impl Chosen<'_> {
 
 impl Survey<'_> {
     fn own_membership(&self) -> Option<Dated> {
-        let (end, own) = (self.own_end(), self.sources.iter().filter(|it| it.is_own));
+        let (end, own) = (self.own_end(), self.own());
         let highest = own.map(|it| it.unserved.as_ref().map_or(it.highest_revision(), |_| 0));
         Some(Dated {
             members: self.own_members()?.clone(),
@@ -106,9 +106,11 @@ impl Survey<'_> {
     }
 
     fn archived_membership(&self, url: &str) -> Result<Option<Dated>, Failure> {
-        let repository = Repository::for_reading(url)?.with_keys(self.request.keys.clone());
         let timeline = self.request.timeline.as_deref();
-        let mut chain = Archive::read(repository)?.plan(Target::Latest, timeline)?;
+        let mut chain = self
+            .request
+            .read_archive(url)?
+            .plan(Target::Latest, timeline)?;
         let replay = Replay::of_chain(&mut chain)?;
         let (revision, end) = (chain.history().latest.revision, chain.position());
         Ok(replay.map(|replay| Dated {
@@ -143,18 +145,10 @@ impl Replay {
 
     /// Reads `chain` up to its target or its first gap. Returns `None` for a version 1 archive.
     fn of_chain(chain: &mut Chain) -> Result<Option<Self>, Failure> {
-        #[derive(serde::Deserialize)]
-        struct Extra<'a> {
-            #[serde(borrow)]
-            v2: &'a serde_json::value::RawValue,
-        }
         let Some(extra) = chain.fetch_extra()? else {
             return Ok(None);
         };
-        let extra: Extra<'_> = serde_json::from_str(&extra)?;
-        let mut v2 = V2Store::new();
-        v2.recover(extra.v2.get().as_bytes())?;
-        let mut replay = Self::new(Cluster::from_v2(&v2, 0, 0)?);
+        let mut replay = Self::new(Cluster::from_v2(&parse_extra(&extra)?.0, 0, 0)?);
         loop {
             let frame = match chain.next_frame() {
                 Err(error) if error.is_data_loss() => None,

@@ -3,6 +3,7 @@ use varve_syntax::shell;
 
 use super::candidate::{Candidate, Method};
 use super::choice::{self, Facts, Relation, Stop};
+use super::source::cluster_of;
 use super::{Chosen, Survey, is_url};
 
 impl Survey<'_> {
@@ -76,7 +77,7 @@ impl Survey<'_> {
         }
         let lacks_wal = |it: &&Candidate| it.wal.is_none() && sources[it.base].lacks_wal;
         match self.candidates.iter().find(lacks_wal) {
-            Some(candidate) if !request.is_deliberate() => Err(format!(
+            Some(candidate) if !self.is_deliberate() => Err(format!(
                 "{} has a database, but no WAL, which would have the latest writes. If a volume is not mounted, mount it. If the WAL is \
                  elsewhere, add its directory as an argument. To go without it, {}",
                 sources[candidate.base].name,
@@ -98,7 +99,7 @@ impl Survey<'_> {
         let served = candidate.served(&self.sources);
         Facts {
             end: served.end,
-            revisions: (served.min_revision, served.max_revision),
+            revisions: served.revisions,
             is_usable: candidate.method != Method::Unusable,
             is_superseded: self.is_superseded(candidate.log_cluster_id(&self.sources)),
             is_abandoned: self.is_superseded(served.cluster_id),
@@ -197,10 +198,10 @@ impl Survey<'_> {
 
     /// Whether an archive shows that a restore has replaced the cluster.
     fn is_superseded(&self, cluster_id: Option<u64>) -> bool {
-        let archives = || self.sources.iter().filter_map(|it| it.histories.as_ref());
-        cluster_id.is_some_and(|id| {
-            archives().any(|it| it.superseded.contains(&id))
-                && !archives().any(|it| it.current.contains(&id))
-        })
+        let histories = self.sources.iter().flat_map(|it| &it.histories);
+        let mut own = histories
+            .filter(|it| cluster_of(it) == cluster_id)
+            .peekable();
+        cluster_id.is_some() && own.peek().is_some() && own.all(|it| it.superseded_by.is_some())
     }
 }

@@ -10,7 +10,7 @@ use std::error::Error;
 use std::sync::Arc;
 use std::time::Duration;
 
-use varve_archive::{ArchiveError, Position};
+use varve_archive::{ArchiveError, HistorySummary, Position};
 use varve_backend::{Backend, Engine, ErrorKind};
 use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_machine::apply::compat::{check_cluster_version, may_serve_v2};
@@ -20,18 +20,18 @@ use varve_machine::{CompatVersion, EngineKind, StartError};
 use varve_mvcc::store::hash_snapshot;
 use varve_raftnode::membership::Cluster;
 use varve_vfs::{DynFs, File, OpenOptions, parent_dir};
-use varve_wal::outline::FIRST_TERM;
-use varve_wal::outline::{End, Outline};
+use varve_wal::outline::{End, FIRST_TERM, Outline};
 use varve_wal::{SegmentName, WalOptions};
 
 pub use self::archive::ArchiveChecks;
-use self::archive::{Archived, Histories, list_lines};
+pub(super) use self::archive::cluster_of;
+use self::archive::{Archived, list_lines};
 use self::given::GivenSnapshot;
 pub(super) use self::given::{hash_contents, last_position};
-use self::member::Stopped;
+pub(super) use self::member::Stopped;
 use super::provenance::Recovery;
 use super::{Request, is_url};
-use crate::database::{Database, EngineOptions};
+use crate::database::Database;
 use crate::directory::absolute;
 use crate::directory::digest::Digest;
 use crate::directory::locate::{Kind, Located, locate};
@@ -40,7 +40,7 @@ use crate::directory::plan::check_pages;
 use crate::evidence::{Depth, Files, LogScan, Objection, Overlap, StoredState};
 use crate::layout::{DataDir, unusable};
 use crate::read_only::ReadOnlyFs;
-use crate::replay::offline::{applier_without_log, open_store, without_commits};
+use crate::replay::offline::{applier_without_log, without_commits};
 use crate::replay::{self, Log, Role, Scratch, Segments, Stored};
 use crate::side_file::Contents;
 
@@ -84,9 +84,9 @@ pub struct Source {
     pub(super) database: Option<Intact>,
     pub(super) wal: Option<Wal>,
     pub(super) archive: Option<Archived>,
-    pub(super) histories: Option<Histories>,
+    pub(super) histories: Vec<HistorySummary>,
     pub(super) snapshot: Option<RefCell<GivenSnapshot>>,
-    /// A revision that it shows to have existed, apart from those in `database` and `wal`.
+    /// A revision that it shows to have existed, apart from those in `database`, `wal` and `histories`.
     pub(super) known_revision: i64,
     /// Why its database may be wrong although it is intact.
     pub(super) doubt: Option<String>,
@@ -106,7 +106,7 @@ pub(super) struct Intact {
     pub(super) stored: Stored,
     /// The last applied entry. It has a fingerprint only if Varve wrote the database last.
     pub(super) position: Position,
-    members: Cluster,
+    members: Option<Cluster>,
 }
 
 /// The readable part of a WAL.
@@ -223,8 +223,9 @@ impl Source {
         found: &Located,
     ) -> Result<(), Failure> {
         let path = &found.path;
-        let file: Arc<dyn File> = if found.kind == Kind::Database {
-            fs.open(path, OpenOptions::read_only())?.into()
+        // A member's own file must stay locked.
+        let (file, fs): (Arc<dyn File>, _) = if found.kind == Kind::Database {
+            (fs.open(path, OpenOptions::read_only())?.into(), fs.clone())
         } else {
             let (copy, _) = scratch.file()?;
             unpack(found, &mut |_| (), &mut |block, offset| {
@@ -233,7 +234,9 @@ impl Source {
                     Failure::from(format!("failed to write a temporary copy in {dir}: {error}; set TMPDIR to another directory"))
                 })
             })?;
-            copy.into()
+            let copy: Arc<dyn File> = copy.into();
+            let unpacked = ReadOnlyFs::new(fs.clone()).with_open_file(path, Arc::clone(&copy));
+            (copy, unpacked.shared())
         };
         match Digest::verify(&*file, &mut |_| ())? {
             Digest::Good => {}
@@ -245,30 +248,17 @@ impl Source {
                 return Err("the file does not match its SHA-256 digest".into());
             }
         }
-        let fs = match found.kind {
-            // A member's own file must stay locked.
-            Kind::Database => fs.clone(),
-            _ => ReadOnlyFs::new(fs.clone())
-                .with_open_file(path, file)
-                .shared(),
-        };
         let options = BtreeOptions {
             read_only: true,
             mmap: false,
             lock_wait: Duration::ZERO,
             ..BtreeOptions::default()
         };
-        let engine = BtreeEngine::open_with_checksums(fs.clone(), path, options)?;
+        let engine = BtreeEngine::open_with_checksums(fs, path, options)?;
         if let Some(error) = engine.check().errors.into_iter().next() {
             return Err(error.into());
         }
-        let unused = Database {
-            fs,
-            dir: path.clone(),
-            kind: EngineKind::Btree,
-            options: EngineOptions::default(),
-        };
-        self.check_database(Arc::new(engine), unused)?;
+        self.check_database(Arc::new(engine))?;
         match self.database {
             Some(_) => Ok(()),
             None => Err("it has applied no Raft entry, so it is not a cluster's database".into()),
@@ -331,10 +321,10 @@ impl Source {
             return Ok(false);
         };
         let replayed = member.dry_run()?;
-        self.keep_database(Arc::clone(&member.engine), replayed.cluster)?;
+        self.keep_database(Arc::clone(&member.engine), replayed.members)?;
         self.engine = Some(member.database.kind);
-        self.warnings = replayed.recovered.warnings;
-        let end = replayed.recovered.position;
+        self.warnings = replayed.warnings;
+        let end = replayed.position;
         self.member = Some((member, (end.term, end.index)));
         Ok(true)
     }
@@ -350,9 +340,7 @@ impl Source {
                 check_pages(database, &path)?;
             }
             let engine = database.inspect()?;
-            engine.map_or(Ok(()), |engine| {
-                self.check_database(engine, database.clone())
-            })
+            engine.map_or(Ok(()), |engine| self.check_database(engine))
         };
         match check() {
             Err(error) if error.is_database_damage() => {
@@ -365,52 +353,37 @@ impl Source {
     }
 
     /// Reads every row, and loads the state as a start would.
-    fn check_database(
-        &mut self,
-        engine: Arc<dyn Engine>,
-        database: Database,
-    ) -> Result<(), StartError> {
+    fn check_database(&mut self, engine: Arc<dyn Engine>) -> Result<(), StartError> {
         hash_snapshot(&*engine.snapshot()?)?;
-        let store = open_store(Backend::open(Arc::clone(&engine), without_commits())?, true)?;
-        let applier =
-            applier_without_log(store, database, None, 0, Box::new(|_, _, _: &Cluster| true))?;
+        let backend = Backend::open(Arc::clone(&engine), without_commits())?;
+        let applier = applier_without_log(backend, None, 0)?;
         let members = applier.parts.cluster.read().clone();
-        if let Some(version) = members.version() {
-            let [.., newest] = CompatVersion::ALL;
-            check_cluster_version(newest, version, &Downgrade::default())
-                .map_err(|error| StartError::Other(error.to_string()))?;
-        }
-        self.keep_database(engine, members)
+        check_version(members.version())?;
+        self.keep_database(engine, Some(members))
     }
 
     fn keep_database(
         &mut self,
         engine: Arc<dyn Engine>,
-        members: Cluster,
+        members: Option<Cluster>,
     ) -> Result<(), StartError> {
         let stored = Stored::new(
             Backend::open(Arc::clone(&engine), without_commits())?,
             Role::Backup,
         );
         let stored = stored.map_err(|error| StartError::Other(error.to_string()))?;
-        let Stored {
-            term,
-            index,
-            revision,
-            ..
-        } = stored;
+        let (term, index, revision) = (stored.term, stored.index, stored.revision);
         if index == 0 {
             return Ok(());
         }
         let fingerprint = Fingerprint::read(&*engine.snapshot()?)?;
-        let mut position =
-            fingerprint.map_or(Position::from_words([index, term, 0]), |it| it.position);
+        let mut position = fingerprint.map_or(stored.position(), |it| it.position);
         position.revision = revision;
         self.cluster_id = fingerprint.map(|it| it.cluster_id).filter(|id| *id != 0);
         self.findings.push(format!(
             "database: term {term}, index {index}, revision {revision}"
         ));
-        self.loses_v2_keys = may_serve_v2(members.version());
+        self.loses_v2_keys = may_serve_v2(members.as_ref().and_then(Cluster::version));
         self.bytes = engine.sizes().in_use_bytes;
         self.database = Some(Intact {
             engine,
@@ -440,10 +413,16 @@ impl Source {
                 outline.committed()
             ));
         }
-        let is_corrupt = matches!(end, End::Hole(_) | End::Corrupt(_));
+        let corruption = match &end {
+            End::Clean | End::Torn(_) => None,
+            End::Hole(tail) => Some(tail.error().to_string()),
+            End::Corrupt(error) => Some(error.to_string()),
+        };
         let covered =
             corrupt_database.filter(|it| matches!(scan.compare(it.position), Overlap::EqualTo(_)));
-        if is_corrupt {
+        if let Some(error) = &corruption {
+            let finding = format!("WAL: corrupt, so its later entries are lost: {error}");
+            self.findings.push(finding);
             self.damage = Some("has a corrupt WAL");
         } else if is_truncated(&files)? {
             self.damage = Some("has a WAL whose newest segment seems truncated");
@@ -452,19 +431,9 @@ impl Source {
         } else if covered.is_some() {
             self.damage = None;
         }
-        match end {
-            End::Clean | End::Torn(_) => {}
-            End::Hole(tail) => self.findings.push(format!(
-                "WAL: corrupt, so its later entries are lost: {}",
-                tail.error()
-            )),
-            End::Corrupt(error) => self.findings.push(format!(
-                "WAL: corrupt, so its later entries are lost: {error}"
-            )),
-        }
         self.cluster_id = self.cluster_id.or(cluster_id);
         let Some(last) = last else {
-            return Ok(is_corrupt || cluster_id.is_some());
+            return Ok(corruption.is_some() || cluster_id.is_some());
         };
         let is_complete = run.start == 1
             && outline.starts_at_creation()
@@ -490,7 +459,7 @@ impl Source {
     pub(super) fn members(&self) -> Option<&Cluster> {
         match &self.unserved {
             Some(recovery) => recovery.source_members.as_ref(),
-            None => self.database.as_ref().map(|database| &database.members),
+            None => self.database.as_ref()?.members.as_ref(),
         }
     }
 
@@ -509,10 +478,6 @@ impl Source {
             format!("Warning: {name} {damage}, and may have writes that the result lacks.")
         });
         wal.into_iter().chain(damage)
-    }
-
-    pub(super) fn has_wal(&self) -> bool {
-        self.wal.is_some()
     }
 
     /// The last entry of each part.
@@ -539,11 +504,19 @@ impl Source {
     pub(super) fn highest_revision(&self) -> i64 {
         let base = self.database.as_ref().map_or_default(|it| it.position);
         let last = self.wal.as_ref().map_or(0, |wal| wal.last.index);
-        self.known_revision.max(
-            base.revision
-                .saturating_add_unsigned(last.saturating_sub(base.index)),
-        )
+        let logged = (base.revision).saturating_add_unsigned(last.saturating_sub(base.index));
+        let archived = self.histories.iter().map(|it| it.latest.revision);
+        archived.fold(self.known_revision.max(logged), i64::max)
     }
+}
+
+/// Fails if the cluster's version is newer than any that Varve supports.
+pub(super) fn check_version(version: Option<&str>) -> Result<(), StartError> {
+    let [.., newest] = CompatVersion::ALL;
+    let checked = version.map_or(Ok(()), |it| {
+        check_cluster_version(newest, it, &Downgrade::default())
+    });
+    checked.map_err(|error| StartError::Other(error.to_string()))
 }
 
 /// Whether the newest segment has lost records, although it reads like the end of the log. A segment gets its name with its

@@ -37,7 +37,7 @@ pub struct Analysis {
 
 /// What the replays have established.
 #[derive(Default)]
-pub(super) struct Findings {
+pub(crate) struct Findings {
     pub(super) notes: Vec<String>,
     /// The rules under which the replay matched the databases.
     pub(super) rules: Rules,
@@ -100,13 +100,8 @@ impl Inputs<'_> {
         }
     }
 
-    /// Fails unless the WAL is proven to continue the backup. Changes neither.
-    pub(crate) fn prove(&self) -> Result<(), Error> {
-        self.verify().map(drop)
-    }
-
     /// Compares the WAL with the databases, and changes neither.
-    pub(super) fn verify(&self) -> Result<Findings, Error> {
+    pub(crate) fn verify(&self) -> Result<Findings, Error> {
         self.cover(&mut Recorder::default(), false)
     }
 
@@ -184,14 +179,14 @@ impl Inputs<'_> {
         let first = base.map_or(0, |base| base.index);
         let last = last.min(log.commit()).min(log.outline.reach(first));
         let (replay, failure) = loop {
-            // With witnesses, the replay may have to be repeated.
-            let copy = match base {
-                None => Some(Stored::new(self.scratch.backend()?, Role::Member)?),
-                Some(_) if witnesses.is_empty() => None,
-                Some(base) => Some(base.duplicate(self.scratch)?),
-            };
-            let Some(state) = copy.as_ref().or(base) else {
-                unreachable!("a missing base is replaced by the empty state");
+            let copy;
+            let state = match base {
+                Some(base) if witnesses.is_empty() => base,
+                // With witnesses, the replay may have to be repeated.
+                _ => {
+                    copy = self.copy_of(base)?;
+                    &copy
+                }
             };
             let machine =
                 Machine::open(state, log.outline.metadata.node_id, findings.rules, false)?;
@@ -241,6 +236,14 @@ impl Inputs<'_> {
         }
         findings.done = findings.done.max(reached);
         Ok(replay.confirmed.len())
+    }
+
+    /// A copy of `base`, or else the empty state, which a replay may change.
+    pub(super) fn copy_of(&self, base: Option<&Stored>) -> Result<Stored, Error> {
+        match base {
+            Some(it) => Stored::copy(&*it.backend.engine().snapshot()?, it.role, self.scratch),
+            None => Stored::new(self.scratch.backend()?, Role::Member),
+        }
     }
 
     fn match_history(

@@ -158,11 +158,7 @@ pub fn deleted_keys<E: From<Error>>(
         deleted.is_confirmed &= !deleted.may_exist || is_gone;
         let is_back = deleted.is_confirmed && current.as_ref() == Some(&deleted.value);
         // Otherwise, the incident deleted an earlier value first, which is listed below.
-        let is_first = !is_incident
-            || view
-                .get(MISSING, &row_key(&deleted.key))
-                .map_err(Error::from)?
-                .is_none();
+        let is_first = !is_incident || table.row(MISSING, &deleted.key)?.is_none();
         if is_first && !has_failed && !is_back {
             visit(deleted)?;
         }
@@ -222,6 +218,11 @@ impl Table<'_> {
 
     fn get(&self, row: &[u8]) -> Result<Option<Deleted>, Error> {
         self.backend.view().get(LIVE, row)?.map(decode).transpose()
+    }
+
+    fn row(&self, bucket: Bucket, key: &Bytes) -> Result<Option<Deleted>, Error> {
+        let row = self.backend.view().get(bucket, &row_key(key))?;
+        row.map(decode).transpose()
     }
 
     fn put(&self, live: &Deleted) {
@@ -311,8 +312,7 @@ impl Table<'_> {
         if is_proven || !self.is_current(latest, latest.delete_index)? {
             return Ok(None);
         }
-        let earlier = self.backend.view().get(DELETED, &row_key(&latest.key))?;
-        let earlier = earlier.map(decode).transpose()?;
+        let earlier = self.row(DELETED, &latest.key)?;
         let earlier = earlier.filter(|it| it.put_index != latest.put_index);
         Ok(earlier.map(|it| Deleted {
             is_confirmed: false,

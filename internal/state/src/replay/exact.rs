@@ -1,4 +1,5 @@
 //! Replays entries over a base, and compares the result with the databases that have applied them.
+use varve_archive::Position;
 use varve_backend::{Bucket, Direction, KeyRange, View};
 use varve_mvcc::schema;
 use varve_mvcc::store::RangeOptions;
@@ -103,6 +104,26 @@ impl<'a> Replay<'a> {
         recorder.outcome(step.outcome)?;
         self.pass_witnesses(index, false)?;
         self.machine.settle()
+    }
+
+    /// Steps from `position` until it `is_done`, or up to the last committed entry, and returns where that is.
+    pub(super) fn run(
+        &mut self,
+        log: &Log,
+        mut position: Position,
+        includes_uncommitted: bool,
+        is_done: impl Fn(Position) -> bool,
+    ) -> Result<Position, Error> {
+        for entry in log.between(position.index, log.outline.reach(position.index)) {
+            let entry = entry?;
+            let is_committed = entry.index <= log.commit() || self.machine.is_alone();
+            if is_done(position) || !(is_committed || includes_uncommitted) {
+                break;
+            }
+            self.step(log, &entry, &mut Recorder::default())?;
+            position = position.after(&[entry], self.machine.store().revision());
+        }
+        Ok(position)
     }
 
     /// The first doubt that a database has not resolved. It is an error unless it `is_allowed`.

@@ -4,7 +4,6 @@
 //! or the base is imprecise, a step has a [`Doubt`] that only a database can resolve.
 use bytes::Bytes;
 use varve_machine::CompatVersion;
-use varve_machine::EngineKind;
 use varve_machine::apply::access::{Access, identity};
 use varve_machine::apply::entry::{Asked, Request, v3_in};
 use varve_machine::apply::txn::check_put;
@@ -17,16 +16,13 @@ use varve_proto::etcdserverpb::{AlarmType, InternalRaftRequest, RangeRequest};
 use varve_proto::raftpb::{Entry, EntryType};
 use varve_proto::rpc::{RpcError, Status as RpcStatus};
 use varve_raftnode::Fatal;
-use varve_raftnode::membership::Cluster;
 use varve_v2store::Action;
-use varve_vfs::RealFs;
 
 use super::error::Error;
-use super::offline::{applier_without_log, apply_entry, finish_compaction, open_store};
+use super::offline::{applier_without_log, apply_entry, finish_compaction};
 use super::outcome::{Change, Outcome, Status};
 use super::request::{At, as_txn, strip_put_options, strip_ranges};
 use super::stored::Stored;
-use crate::database::{Database, EngineOptions};
 
 /// The revisions that a machine without history keeps.
 const KEPT_REVISIONS: i64 = 4096;
@@ -108,16 +104,7 @@ impl Machine {
         rules: Rules,
         keeps_history: bool,
     ) -> Result<Self, Error> {
-        // Only used for the quota and for snapshots from a leader.
-        let database = Database {
-            fs: RealFs::shared(),
-            dir: std::path::PathBuf::new(),
-            kind: EngineKind::Btree,
-            options: EngineOptions::default(),
-        };
-        let store = open_store(base.backend.clone(), true)?;
-        let accepts_all = Box::new(|_, _, _: &Cluster| true);
-        let applier = applier_without_log(store, database, None, base.index, accepts_all)?;
+        let applier = applier_without_log(base.backend.clone(), None, base.index)?;
         Ok(Self {
             rules,
             older_rules: None,

@@ -5,22 +5,21 @@ use std::time::{Duration, SystemTime};
 use parking_lot::RwLock;
 use varve_archive::Position;
 use varve_backend::{Backend, BackendOptions};
-use varve_machine::CompatVersion;
-use varve_machine::Seeded;
-use varve_machine::StartError;
 use varve_machine::apply::conf_change::Verdicts;
 use varve_machine::apply::reconcile::Membership;
 use varve_machine::apply::stored_cluster::{self, Rows};
 use varve_machine::apply::stored_versions::Storage;
 use varve_machine::apply::{Alarms, Applier, ApplierParts, LocalOptions};
 use varve_machine::auth::AuthStore;
+use varve_machine::{CompatVersion, EngineKind, Seeded, StartError};
 use varve_mvcc::store::{Publish, Store, StoreOptions};
 use varve_proto::raftpb::{ConfChangeV2, ConfState, Entry};
 use varve_raftnode::membership::Cluster;
 use varve_raftnode::{Fatal, Reconfigure, StateMachine as _};
 use varve_v2store::Store as V2Store;
+use varve_vfs::RealFs;
 
-use crate::database::{Database, init_auth_revision};
+use crate::database::{Database, EngineOptions, init_auth_revision};
 
 /// The server's defaults. A replay issues no usable tokens, and any cost gives a valid password hash.
 const TOKEN_TTL: Duration = Duration::from_mins(5);
@@ -28,7 +27,6 @@ const BCRYPT_COST: u32 = 10;
 
 /// The result of a replay.
 #[derive(Clone, Debug, Default)]
-#[non_exhaustive]
 pub struct Recovered {
     /// The last entry applied, and the revision before any bump.
     pub position: Position,
@@ -46,12 +44,8 @@ pub struct Recovered {
     pub skipped: Vec<String>,
     /// Limits of the result that the operator must know.
     pub warnings: Vec<String>,
-}
-
-/// A replay's result, with the state that is not in its database.
-pub(crate) struct Replayed {
-    pub(crate) recovered: Recovered,
-    pub(crate) cluster: Cluster,
+    /// The members of the cluster that the data is from.
+    pub members: Option<Cluster>,
     pub(crate) v2: V2Store,
 }
 
@@ -105,30 +99,38 @@ pub(crate) fn open_store(backend: Backend, manual: bool) -> Result<Store, StartE
     Ok(store)
 }
 
-/// The state machine on a store that contains the entries up to `durable_index`, and has no Raft snapshot. Without
-/// `v2`, the v2 store has only the database's members.
+/// The state machine on a database that contains the entries up to `durable_index`, and has no Raft snapshot. Without
+/// `v2`, the v2 store has only the database's members. It accepts every learner.
 pub(crate) fn applier_without_log(
-    store: Store,
-    database: Database,
+    backend: Backend,
     v2: Option<V2Store>,
     durable_index: u64,
-    verdicts: Box<dyn Verdicts>,
 ) -> Result<Applier, StartError> {
-    let invalid = |error: &dyn std::fmt::Display| {
-        StartError::Other(format!("invalid base snapshot: {error}"))
+    let store = open_store(backend, true)?;
+    // Only used for the quota and for snapshots from a leader.
+    let database = Database {
+        fs: RealFs::shared(),
+        dir: std::path::PathBuf::new(),
+        kind: EngineKind::Btree,
+        options: EngineOptions::default(),
     };
+    let verdicts = Box::new(|_, _, _: &Cluster| true);
     let v2 = match v2 {
         Some(v2) => v2,
         None => {
             let mut v2 = V2Store::new();
-            let completed = stored_cluster::read(&store, 0, 0)?.complete_v2(&mut v2);
-            completed.map_err(|error| invalid(&error))?;
+            let members = stored_cluster::read(&store, 0, 0)?;
+            members.complete_v2(&mut v2).map_err(invalid_base)?;
             v2
         }
     };
-    let membership = Membership::without_log(Rows::of_store(&store, 0, 0)?, &v2)
-        .map_err(|error| invalid(&error))?;
+    let membership =
+        Membership::without_log(Rows::of_store(&store, 0, 0)?, &v2).map_err(invalid_base)?;
     offline_applier(store, database, v2, durable_index, membership, verdicts)
+}
+
+pub(crate) fn invalid_base(cause: impl std::fmt::Display) -> StartError {
+    StartError::Other(format!("invalid base snapshot: {cause}"))
 }
 
 /// The state machine on a store that contains the entries up to `durable_index`.

@@ -6,7 +6,6 @@ use super::error::Error;
 use super::exact::Replay;
 use super::machine::Machine;
 use super::outcome::Recorder;
-use super::stored::{Role, Stored};
 
 impl Inputs<'_> {
     /// A store that has `revision`, or else the last committed entry, and the doubts that `allows_unproven` has overridden.
@@ -17,37 +16,20 @@ impl Inputs<'_> {
         let target = revision.unwrap_or(i64::MAX);
         let stored = self.backup.into_iter().chain(self.database);
         let usable = stored.filter(|stored| stored.index > 0 && stored.compacted <= target);
-        let base = match usable.max_by_key(|stored| stored.index) {
-            Some(stored) => stored.duplicate(self.scratch)?,
-            None if log.outline.starts_at_creation() => {
-                Stored::new(self.scratch.backend()?, Role::Member)?
-            }
-            None => {
-                let what = "the WAL does not start at the cluster's creation, and no database has that revision or an older one";
-                return Err(Error::Unreachable(what.to_owned()));
-            }
-        };
-        let mut recorder = Recorder::default();
-        let machine = Machine::open(&base, log.outline.metadata.node_id, findings.rules, false)?;
-        let mut replay = Replay::new(machine, &base, &[], &recorder)?;
-        let store = replay.machine.store().clone();
-        for entry in log.between(base.index, log.outline.reach(base.index)) {
-            let entry = entry?;
-            if store.revision() >= target
-                || (entry.index > log.commit() && !replay.machine.is_alone())
-            {
-                break;
-            }
-            replay.step(log, &entry, &mut recorder)?;
+        let base = usable.max_by_key(|stored| stored.index);
+        if base.is_none() && !log.outline.starts_at_creation() {
+            let what = "the WAL does not start at the cluster's creation, and no database has that revision or an older one";
+            return Err(Error::Unreachable(what.to_owned()));
         }
-        if store.revision() < target && replay.index() < log.outline.state.commit {
-            return Err(gap_after(
-                log,
-                replay.index(),
-                &format!("revision {}", store.revision()),
-            ));
+        let base = self.copy_of(base)?;
+        let machine = Machine::open(&base, log.outline.metadata.node_id, findings.rules, false)?;
+        let mut replay = Replay::new(machine, &base, &[], &Recorder::default())?;
+        let end = replay.run(log, base.position(), false, |it| it.revision >= target)?;
+        if end.revision < target && end.index < log.outline.state.commit {
+            let point = format!("revision {}", end.revision);
+            return Err(gap_after(log, end.index, &point));
         }
         let doubt = replay.remaining_doubt(findings.confirmed, self.allows_unproven)?;
-        Ok((store, doubt.into_iter().collect()))
+        Ok((replay.machine.store().clone(), doubt.into_iter().collect()))
     }
 }

@@ -30,10 +30,7 @@ pub struct RollForward {
 impl RollForward {
     /// Applies the entries to the B+tree file at `path`, which holds the backup.
     pub(crate) fn apply_to(&mut self, fs: &DynFs, path: &Path) -> Result<Recovered, Error> {
-        self.replay(&Stored::new(open_backend(fs, path)?, Role::Backup)?)
-    }
-
-    fn replay(&mut self, backup: &Stored) -> Result<Recovered, Error> {
+        let backup = &Stored::new(open_backend(fs, path)?, Role::Backup)?;
         self.log.confirm(backup.index, backup.term);
         let log = &self.log;
         let is_before_backup = match self.target {
@@ -54,41 +51,25 @@ impl RollForward {
         };
         let findings = inputs.verify()?;
 
-        let mut recorder = Recorder::default();
         let witness = self.database.as_ref().filter(|it| it.index >= backup.index);
         let machine = Machine::open(backup, log.outline.metadata.node_id, findings.rules, true)?;
-        let mut replay = Replay::new(machine, backup, witness.as_slice(), &recorder)?;
-        let mut rolled = Recovered {
-            evidence: findings.notes,
-            ..Recovered::default()
-        };
-        let position = &mut rolled.position;
-        (position.index, position.term) = (backup.index, backup.term);
-        position.revision = backup.revision;
-        for entry in log.between(backup.index, log.outline.reach(backup.index)) {
-            let entry = entry?;
-            let is_included = entry.index <= log.commit()
-                || self.includes_uncommitted
-                || replay.machine.is_alone();
-            if self.is_target(*position) || !is_included {
-                break;
-            }
-            replay.step(log, &entry, &mut recorder)?;
-            *position = position.after(&[entry], replay.machine.store().revision());
-        }
-        rolled.entries = position.index - backup.index;
-        rolled.warnings = self.check_end(rolled.position)?;
-
-        rolled
-            .warnings
-            .extend(replay.remaining_doubt(findings.confirmed, self.allows_unproven)?);
+        let mut replay = Replay::new(machine, backup, witness.as_slice(), &Recorder::default())?;
+        let is_target = |it| self.is_target(it);
+        let position = replay.run(log, backup.position(), self.includes_uncommitted, is_target)?;
+        let mut warnings = self.check_end(position)?;
+        warnings.extend(replay.remaining_doubt(findings.confirmed, self.allows_unproven)?);
         if replay.machine.has_v2_writes {
-            (rolled.warnings)
-                .push("v2 keys are not restored, because a snapshot has none".to_owned());
+            warnings.push("v2 keys are not restored, because a snapshot has none".to_owned());
         }
         replay.machine.settle()?;
         replay.machine.store().close()?;
-        Ok(rolled)
+        Ok(Recovered {
+            position,
+            entries: position.index - backup.index,
+            evidence: findings.notes,
+            warnings,
+            ..Recovered::default()
+        })
     }
 
     fn is_target(&self, position: Position) -> bool {
@@ -98,12 +79,7 @@ impl RollForward {
 
     /// Fails unless the replay has reached the target. Returns warnings.
     fn check_end(&self, position: Position) -> Result<Vec<String>, Error> {
-        let (
-            outline,
-            Position {
-                index, revision, ..
-            },
-        ) = (&self.log.outline, position);
+        let (outline, index, revision) = (&self.log.outline, position.index, position.revision);
         let applied = self.database.as_ref().map_or(0, |database| database.index);
         let committed = outline.state.commit.max(applied);
         let (uncommitted, is_latest) =

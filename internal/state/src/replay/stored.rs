@@ -2,6 +2,7 @@
 use std::fmt;
 
 use bytes::Bytes;
+use varve_archive::Position;
 use varve_backend::{Backend, Batch, Direction, KeyRange, Snapshot, View};
 use varve_machine::apply::compat::minor;
 use varve_mvcc::store::{RowKey, Store};
@@ -97,14 +98,16 @@ impl Stored {
         })
     }
 
+    /// It has no fingerprint.
+    pub(crate) fn position(&self) -> Position {
+        let mut position = Position::from_words([self.index, self.term, 0]);
+        position.revision = self.revision;
+        position
+    }
+
     /// Builds the key index, for reading.
     pub fn open(&self) -> Result<Store, Error> {
         Ok(open_store(self.backend.clone(), true)?)
-    }
-
-    /// Another copy, which a replay may change.
-    pub(super) fn duplicate(&self, scratch: &Scratch) -> Result<Self, Error> {
-        Self::copy(&*self.backend.engine().snapshot()?, self.role, scratch)
     }
 
     /// etcd 3.4 saves its index only when keys change, so later entries may have changed leases, alarms and the

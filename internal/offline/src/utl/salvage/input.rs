@@ -78,7 +78,7 @@ impl Input {
             match file.try_lock(LockKind::Flock) {
                 Ok(()) => return Ok(Some(file)),
                 Err(error) if error.kind() != ErrorKind::WouldBlock => return Ok(None),
-                Err(_) if timeout.is_zero() || started.elapsed() < timeout => {
+                Err(_) if started.elapsed() < timeout => {
                     std::thread::sleep(LOCK_POLL);
                 }
                 Err(_) => bail!(

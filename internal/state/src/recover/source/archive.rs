@@ -2,12 +2,13 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
-use varve_archive::{Archive, ArchiveError, Chain, Position, Repository, Target};
+use varve_archive::{Archive, ArchiveError, Chain, HistorySummary, Position, Repository, Target};
+use varve_raftnode::membership::Cluster;
 
 use super::{Failure, Request, Source};
 use crate::archive_replay::outcome::ReplayError;
 use crate::new_cluster::Identity;
-use crate::replay::offline::Replayed;
+use crate::replay::offline::Recovered;
 
 /// The history that an archive would restore.
 #[derive(Debug)]
@@ -30,23 +31,23 @@ pub struct ArchiveChecks {
     pub reject_repeated_restore: bool,
 }
 
-/// The cluster IDs in an archive.
-#[derive(Debug, Default)]
-pub(in crate::recover) struct Histories {
-    pub(in crate::recover) current: Vec<u64>,
-    pub(in crate::recover) superseded: Vec<u64>,
+pub(in crate::recover) fn cluster_of(history: &HistorySummary) -> Option<u64> {
+    u64::from_str_radix(history.cluster_id.as_deref()?, 16).ok()
 }
 
-fn parse_id(id: Option<&str>) -> Option<u64> {
-    u64::from_str_radix(id?, 16).ok()
+impl Request {
+    pub(in crate::recover) fn read_archive(&self, url: &str) -> Result<Archive, ArchiveError> {
+        let repository = (self.store.clone()).map_or_else(|| Repository::for_reading(url), Ok)?;
+        Archive::read(repository.with_keys(self.keys.clone()))
+    }
 }
 
 impl Source {
     /// The source of a restore to the target of `chain`, which `archive` has planned.
     pub fn archive(archive: &Archive, chain: Chain, checks: ArchiveChecks) -> Self {
         let mut source = Self::new(chain.timeline().display().to_string());
-        source.list_histories(archive);
-        source.cluster_id = parse_id(chain.history().cluster_id.as_deref());
+        source.histories = archive.histories();
+        source.cluster_id = cluster_of(&chain.history());
         source.archive = Some(Archived {
             chain: RefCell::new(chain),
             position: Position::default(),
@@ -55,28 +56,10 @@ impl Source {
         source
     }
 
-    /// Returns `false` if there are none.
-    fn list_histories(&mut self, archive: &Archive) -> bool {
-        let (all, histories) = (
-            archive.histories(),
-            self.histories.insert(Histories::default()),
-        );
-        for history in &all {
-            let ids = match history.superseded_by {
-                Some(_) => &mut histories.superseded,
-                None => &mut histories.current,
-            };
-            ids.extend(parse_id(history.cluster_id.as_deref()));
-            self.known_revision = self.known_revision.max(history.latest.revision);
-        }
-        !all.is_empty()
-    }
-
     pub(super) fn read_archive(&mut self, request: &Request, url: &str) -> Result<(), Failure> {
-        let repository =
-            (request.store.clone()).map_or_else(|| Repository::for_reading(url), Ok)?;
-        let archive = Archive::read(repository.with_keys(request.keys.clone()))?;
-        if !self.list_histories(&archive) {
+        let archive = request.read_archive(url)?;
+        self.histories = archive.histories();
+        if self.histories.is_empty() {
             return Ok(());
         }
         archive.check_keys()?;
@@ -91,7 +74,7 @@ impl Source {
             planned => planned?,
         };
         let history = chain.history();
-        self.cluster_id = parse_id(history.cluster_id.as_deref());
+        self.cluster_id = cluster_of(&history);
         self.loses_v2_keys = history.timelines.iter().any(|it| it.version == 1);
         (self.bytes, self.doubt) = (chain.base_bytes(), chain.doubt());
         let name = format!(
@@ -170,10 +153,11 @@ impl Archived {
     /// Applies the checks that depend on the archived members.
     pub(in crate::recover) fn check_members(
         &self,
-        replayed: &Replayed,
+        replayed: &Recovered,
         identity: &Identity,
     ) -> Result<(), ReplayError> {
-        let archived: BTreeSet<u64> = replayed.cluster.members().map(|it| it.id).collect();
+        let members = || replayed.members.iter().flat_map(Cluster::members);
+        let archived: BTreeSet<u64> = members().map(|it| it.id).collect();
         let others = archived.iter().filter(|id| **id != identity.member_id());
         let others: Vec<_> = others.map(|id| format!("{id:x}")).collect();
         if others.is_empty() {
@@ -182,11 +166,11 @@ impl Archived {
         if self.checks.only_if_alone {
             return Err(ReplayError::NotAlone {
                 others: others.join(", "),
-                reached: (&replayed.recovered).into(),
+                revision: replayed.position.revision,
             });
         }
         // A member publishes its client URLs when it first joins.
-        let own = replayed.cluster.member(identity.member_id());
+        let own = members().find(|it| it.id == identity.member_id());
         let is_awaited =
             own.is_some_and(|own| own.client_urls.is_empty()) && archived == identity.member_ids();
         let history = self.chain.borrow().history();

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::super::error::Error;
-use super::{BEFORE, Deleted, GONE, Table, decode, row_key};
+use super::{BEFORE, Deleted, GONE, Table, row_key};
 
 impl Table<'_> {
     /// Records a key's state, if the entry at `index` is the incident's first to write it. `None` means that it did not exist.
@@ -13,10 +13,7 @@ impl Table<'_> {
         index: u64,
         state: Option<Deleted>,
     ) -> Result<(), Error> {
-        if self.is_incident
-            && self.indexes.contains(&index)
-            && self.backend.view().get(BEFORE, &row_key(key))?.is_none()
-        {
+        if self.is_incident && self.indexes.contains(&index) && self.row(BEFORE, key)?.is_none() {
             // It is the state before the incident only if no earlier entry of that can have changed the key.
             let follows_gap = self.log.outline.reach(self.indexes.start.saturating_sub(1)) < index;
             let mut state = state.unwrap_or_default();
@@ -40,7 +37,7 @@ impl Table<'_> {
             ..Deleted::default()
         };
         let state = match (live, required) {
-            (None, _) if self.backend.view().get(GONE, &row_key(key))?.is_some() => None,
+            (None, _) if self.row(GONE, key)?.is_some() => None,
             (None, Some(0)) => Some(probably_absent),
             (None, _) => Some(Deleted {
                 is_missing: true,
@@ -62,8 +59,7 @@ impl Table<'_> {
     /// Replaces a key's last value by its state before the incident, which can be missing. A key that the incident created
     /// keeps its last value.
     pub(super) fn rewind(&self, deleted: &mut Deleted) -> Result<(), Error> {
-        let before = self.backend.view().get(BEFORE, &row_key(&deleted.key))?;
-        let before = before.map(decode).transpose()?.unwrap_or_default();
+        let before = self.row(BEFORE, &deleted.key)?.unwrap_or_default();
         if before.key.is_empty() && !before.is_missing {
             deleted.is_confirmed &= !before.may_exist;
         } else if !before.is_missing

@@ -47,12 +47,12 @@ impl Table<'_> {
             mod_revision: required.unwrap_or(0),
             ..Deleted::default()
         };
-        let (view, mut row) = (self.backend.view(), row_key(start));
+        let mut row = row_key(start);
         let is_relevant = if end.is_empty() {
             start.starts_with(self.prefix)
                 && required != Some(0)
                 && self.get(&row)?.is_none()
-                && view.get(GONE, &row)?.is_none()
+                && self.row(GONE, start)?.is_none()
         } else {
             row = [&row[..], &[0], &row_key(end)].concat().into();
             let first = self.prefix.max(&start[..]);
@@ -87,12 +87,7 @@ impl Table<'_> {
                 return Ok(None);
             }
         }
-        let is_replaced = !self.is_incident
-            && self
-                .backend
-                .view()
-                .get(DELETED, &row_key(&missing.key))?
-                .is_some();
+        let is_replaced = !self.is_incident && self.row(DELETED, &missing.key)?.is_some();
         Ok((!is_replaced).then_some(missing))
     }
 }
