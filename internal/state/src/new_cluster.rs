@@ -97,9 +97,12 @@ impl MemberPlace {
             return None;
         }
         let siblings = [dir.with_extension(""), dir.with_added_extension("old")];
-        siblings
-            .into_iter()
-            .find(|sibling| *sibling != dir && sibling.join(MEMBER).is_dir())
+        // Another user's directory may be a member too.
+        let has_member = |sibling: &Path| match fs.metadata(&sibling.join(MEMBER)) {
+            Ok(found) => found.is_dir,
+            Err(error) => error.kind() == ErrorKind::PermissionDenied,
+        };
+        siblings.into_iter().find(|it| *it != dir && has_member(it))
     }
 
     fn resolved_wal(&self, fs: &DynFs) -> Option<PathBuf> {

@@ -124,7 +124,11 @@ pub fn restore(
     source.is_allowed = true;
     let survey = Survey::of(&request, vec![Source::replaced_by(fs, place), source]);
     let chosen = survey.choose().map_err(StartError::Other)?;
-    chosen.build(place, new, progress)
+    let mut built = chosen.build(place, new, progress)?;
+    if new.bump != Bump::Off {
+        (built.data.warnings).extend_from_slice(&survey.sources[0].warnings);
+    }
+    Ok(built)
 }
 
 pub fn is_url(source: &str) -> bool {

@@ -143,16 +143,22 @@ fn recover(args: &Args) -> Result<(), Failure> {
     };
     let survey = Survey::read(&request);
     let chosen = survey.choose();
+    let mut unread = Vec::new();
     let latest = match &chosen {
-        Ok(chosen) if args.follow.is_none() => (chosen.latest_members()).map_err(|error| {
-            format!(
-                "failed to read the members in {}: {error}",
-                chosen.describe()
-            )
-        })?,
+        Ok(chosen) if args.follow.is_none() => {
+            (chosen.latest_members(&mut unread)).map_err(|error| {
+                format!(
+                    "failed to read the members in {}: {error}",
+                    chosen.describe()
+                )
+            })?
+        }
         _ => None,
     };
-    let voters = Voters::choose(args, &config, latest.as_ref());
+    let mut voters = Voters::choose(args, &config, latest.as_ref());
+    if let Ok(voters) = &mut voters {
+        voters.notes.extend(unread);
+    }
     let peers = Peers::ask(
         (args, &config),
         &survey,

@@ -3,6 +3,7 @@ use varve_backend_btree::{BtreeEngine, BtreeOptions};
 use varve_vfs::{CrashRule, Fault, OpenOptions, SimFs};
 
 use super::*;
+use crate::recover::{self, Bump, ClusterId, NewCluster, Source};
 
 /// A disk with a snapshot as `snapshot save` writes it, small and without a digest.
 fn disk() -> SimFs {
@@ -363,4 +364,36 @@ fn a_linked_member_directory_is_not_replaced() {
     std::fs::write(dir.repair_journal(), "peers").unwrap();
     let place = MemberPlace::new(data.path().into(), None);
     assert!(place.check_is_empty(&varve_vfs::RealFs::shared()).is_err());
+}
+
+#[test]
+fn a_restore_exceeds_or_reports_a_replaced_member_whose_database_is_unreadable() {
+    let (dir, fs) = (tempfile::tempdir().unwrap(), varve_vfs::RealFs::shared());
+    let restore = |name: &str, bump: u64| {
+        let backup = disk().shared().read("/backup".as_ref()).unwrap();
+        let copy = move |to: &Path| Ok(std::fs::write(to, &backup)?);
+        let new = NewCluster {
+            bump: Bump::from(Some(bump)),
+            ..NewCluster::new(identity(), ClusterId::Derived, std::time::UNIX_EPOCH)
+        };
+        let source = Source::snapshot("backup".to_owned(), copy, None);
+        let place = MemberPlace::new(dir.path().join(name), None);
+        let built = recover::restore(&fs, source, &place, &new, &mut |_| ()).unwrap();
+        built.data.warnings.join("\n")
+    };
+    restore("a", 1000);
+    let old = DataDir::new(&dir.path().join("a"), None);
+    std::fs::write(old.db(), [1; 8192]).unwrap();
+    // The record has revision 1007, and the WAL two entries.
+    let warnings = restore("a.first", 1);
+    assert!(
+        warnings.contains("has reached 1009") && !warnings.contains("failed"),
+        "{warnings}"
+    );
+    std::fs::remove_file(old.provenance()).unwrap();
+    let warnings = restore("a.second", 1);
+    assert!(
+        warnings.contains("failed to read the database in"),
+        "{warnings}"
+    );
 }

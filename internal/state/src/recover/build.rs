@@ -222,7 +222,13 @@ impl Chosen<'_> {
             .next()?
             .is_some();
         if data.members.is_none() {
-            data.members = Rows::of_snapshot(&*snapshot).ok().map(|it| it.cluster);
+            // The new members replace these rows, so their corruption is no obstacle.
+            match Rows::of_snapshot(&*snapshot) {
+                Ok(rows) => data.members = Some(rows.cluster),
+                Err(error) => data
+                    .warnings
+                    .push(format!("failed to read the old members: {error}")),
+            }
         }
         let is_shared = new.is_restore() && new.has_peers();
         let mut seed = new.identity.cluster_id();

@@ -2,6 +2,7 @@
 //!
 //! An archive's base records the members beside its database, so only that record and the later entries are read.
 use std::error::Error;
+use std::fmt::Display;
 
 use varve_archive::{Chain, Target};
 use varve_machine::apply::conf_change::{preview, promoted};
@@ -38,8 +39,9 @@ impl Chosen<'_> {
     /// The members that the cluster had last, or `None` if only a version 1 archive has them.
     ///
     /// Going back to earlier data does not bring back earlier hosts. If the operator has chosen the data, a later
-    /// membership in the member's own files or in the archive therefore takes precedence.
-    pub fn latest_members(&self) -> Result<Option<Cluster>, Failure> {
+    /// membership in the member's own files or in the archive therefore takes precedence. Each of those that is
+    /// unreadable adds to `warnings`.
+    pub fn latest_members(&self, warnings: &mut Vec<String>) -> Result<Option<Cluster>, Failure> {
         let survey = self.survey;
         let members = self.members_at_end()?;
         if !survey.is_deliberate() {
@@ -53,9 +55,20 @@ impl Chosen<'_> {
         let base = self.base();
         let used = base.archive.as_ref().map(|_| &base.name);
         // `--use` may be the way around an unreadable archive.
-        let archived = (used.or(survey.request.archive.as_ref()))
-            .and_then(|url| survey.archived_membership(url).ok().flatten());
-        let latest = [chosen, archived, survey.own_membership()]
+        let mut skip = |name: &str, cause: &dyn Display| {
+            warnings.push(format!(
+                "Warning: the old voters may be out of date, because the members in {name} are unknown: {cause}."
+            ));
+        };
+        let archived = (used.or(survey.request.archive.as_ref())).and_then(|url| {
+            let read = survey.archived_membership(url);
+            read.inspect_err(|error| skip(url, error)).ok()?
+        });
+        let (own, dir) = (survey.own_membership(), &survey.sources[0]);
+        if own.is_none() && !dir.is_empty() && self.candidate.sources().all(|at| at != 0) {
+            skip(&dir.name, &"it has no readable database");
+        }
+        let latest = [chosen, archived, own]
             .into_iter()
             .flatten()
             .reduce(|best, next| if next.replaces(&best) { next } else { best });
@@ -106,11 +119,12 @@ impl Survey<'_> {
     }
 
     fn archived_membership(&self, url: &str) -> Result<Option<Dated>, Failure> {
+        let archive = self.request.read_archive(url)?;
+        if archive.histories().is_empty() {
+            return Ok(None);
+        }
         let timeline = self.request.timeline.as_deref();
-        let mut chain = self
-            .request
-            .read_archive(url)?
-            .plan(Target::Latest, timeline)?;
+        let mut chain = archive.plan(Target::Latest, timeline)?;
         let replay = Replay::of_chain(&mut chain)?;
         let (revision, end) = (chain.history().latest.revision, chain.position());
         Ok(replay.map(|replay| Dated {

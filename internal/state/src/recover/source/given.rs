@@ -11,8 +11,9 @@ use varve_mvcc::schema;
 use varve_mvcc::store::RowKey;
 use varve_raftnode::Fatal;
 use varve_vfs::DynFs;
+use varve_wal::outline::{End, Outline};
 
-use super::Source;
+use super::{Failure, Source};
 use crate::evidence::Files;
 use crate::layout::DataDir;
 use crate::new_cluster::MemberPlace;
@@ -99,18 +100,38 @@ impl Source {
     /// The member that a restore into `place` replaces. It may be running or corrupt, and only supplies a revision.
     pub(in crate::recover) fn replaced_by(fs: &DynFs, place: &MemberPlace) -> Self {
         let mut source = Self::default();
-        if let Some(root) = place.predecessor(fs) {
-            let fs = ReadOnlyFs::new(fs.clone()).shared();
-            let mut files = Files::new(fs, DataDir::new(&root, None));
-            (files.options.btree.mmap, files.options.lsm.mmap) = (false, false);
-            let stored = || -> Option<Position> {
-                let engine = files.database().ok()?.inspect().ok()??;
-                last_position(&*engine.snapshot().ok()?).ok()
-            };
-            let recovery = Recovery::read(&files.fs, &files.dir).found();
-            let first = recovery.map_or(0, |it| it.provenance.revision);
-            source.known_revision = stored().map_or(first, |it| it.revision);
-        }
+        let Some(root) = place.predecessor(fs) else {
+            return source;
+        };
+        let fs = ReadOnlyFs::new(fs.clone()).shared();
+        let mut files = Files::new(fs, DataDir::new(&root, None));
+        files.options.lsm.mmap = false;
+        let stored = || -> Result<i64, Failure> {
+            let engine = files.database()?.inspect()?.ok_or("it is missing")?;
+            Ok(last_position(&*engine.snapshot()?)?.revision)
+        };
+        source.known_revision = stored().unwrap_or_else(|error| {
+            let (revision, is_bound) = logged_revision(&files);
+            source.warnings.extend((!is_bound).then(|| format!(
+                "failed to read the database in {}: {error}. If its revision was above the new one, restore again with a \
+                 --bump-revision that exceeds it",
+                root.display()
+            )));
+            revision
+        });
         source
     }
+}
+
+/// The cluster's first revision plus one for each entry, and whether the files show both, so that no revision was higher.
+fn logged_revision(Files { fs, dir, .. }: &Files) -> (i64, bool) {
+    let recorded = Recovery::read(fs, dir).found();
+    let first = recorded.map(|it| it.provenance.revision);
+    let Ok((log, end)) = Outline::read(fs, &dir.wal) else {
+        return (first.unwrap_or(0), false);
+    };
+    let first = first.or(log.starts_at_creation().then_some(1));
+    let revision = first.unwrap_or(0).saturating_add_unsigned(log.last_index());
+    let is_whole = log.has_metadata && matches!(end, End::Clean | End::Torn(_));
+    (revision, first.is_some() && is_whole)
 }

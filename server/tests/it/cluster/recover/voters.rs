@@ -74,7 +74,16 @@ fn every_source_has_the_latest_voters_and_the_others_follow_with_stale_settings(
         &["--use", text(&backup), "--use", text(&wal), &rewind],
     );
     group.flags = archive;
-    has_current_voters(&group, &["--use", text(&backup)]);
+    let stale = "the old voters may be out of date";
+    assert!(!has_current_voters(&group, &["--use", text(&backup)]).contains(stale));
+    let missing = format!("--archive={}-missing", archive_url(&group));
+    let planned = plan(
+        &group,
+        0,
+        &[&first_day, &missing, "--use", text(&backup)],
+        0,
+    );
+    assert!(planned.contains(stale), "{planned}");
     has_current_voters(&group, &[&rewind]);
     let url = archive_url(&group);
     refuses(
