@@ -33,7 +33,7 @@ mod join;
 mod limits;
 mod passwords;
 mod proxy_variables;
-mod recover_command;
+pub(crate) mod recover_command;
 mod tls;
 mod traces;
 
@@ -381,7 +381,7 @@ impl Config {
             };
         let mut config = build::build(flags, environment.default_host, &mut warnings)
             .map_err(passwords::mask_error)?;
-        config.origin.invocation = recover_command::Invocation::new(args, environment);
+        config.origin.invocation = recover_command::Invocation::new(args, environment, &warnings);
         warnings.extend(proxy_variables::warning(
             &config.initial_cluster,
             environment,

@@ -27,6 +27,7 @@ use crate::start::archiving::nonce;
 
 mod args;
 mod output;
+mod overridden;
 mod peers;
 mod report;
 mod service;
@@ -65,7 +66,7 @@ fn recover(args: &Args) -> Result<(), Failure> {
         return Err("these flags do not start a member; see 'varve recover --help'".into());
     };
     let config = run.config;
-    args.check_directories(&config, &run.warnings)?;
+    overridden::check(args, &config, &run.warnings)?;
     if config.force_new_cluster {
         return Err("the member's settings have force-new-cluster, with which the recovered member would drop the others; remove it".into());
     }

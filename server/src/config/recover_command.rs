@@ -1,7 +1,7 @@
 //! The shell command that runs `varve recover` with this process's settings.
 use std::path::Path;
 
-use varve_settings::{Environment, sources};
+use varve_settings::{Environment, Warning, sources};
 use varve_syntax::shell;
 
 /// How the member was started. It can contain credentials.
@@ -11,10 +11,18 @@ pub(super) struct Invocation {
     variables: Vec<(String, String)>,
     /// Whether the system's systemd started this process itself.
     is_main_process: bool,
+    warnings: Vec<Warning>,
+}
+
+/// Whether `warnings` show that a configuration file has replaced the typed `flag`.
+pub(crate) fn is_ignored(flag: &str, warnings: &[Warning]) -> bool {
+    let flag = format!("--{flag}");
+    (warnings.iter())
+        .any(|it| matches!(it, Warning::FromFile { ignored, .. } if ignored.contains(&flag)))
 }
 
 impl Invocation {
-    pub(super) fn new(args: &[String], environment: &Environment) -> Self {
+    pub(super) fn new(args: &[String], environment: &Environment, warnings: &[Warning]) -> Self {
         let all = || environment.variables.iter();
         let get = |wanted| all().find(|(name, _)| name == wanted).map(|(_, it)| it);
         // A service's descendants inherit both variables. systemd sets the second one since version 248.
@@ -26,6 +34,7 @@ impl Invocation {
             args: args.to_vec(),
             variables: variables.cloned().collect(),
             is_main_process,
+            warnings: warnings.to_vec(),
         }
     }
 
@@ -49,6 +58,8 @@ impl Invocation {
     /// flags, the variables would be rejected in a shell that already has them, such as a container's.
     fn with_settings(&self, name: &str, dir: Option<&Path>) -> String {
         let mut settings = sources::repeatable(&self.args, &self.variables);
+        // The command rejects a flag that the configuration file overrides.
+        (settings.flags).retain(|(flag, _)| !is_ignored(flag, &self.warnings));
         // Without any setting, the command would ask for --service on a host that has the unit.
         if settings.flags.is_empty() && settings.variables.is_empty() {
             settings.flags.push(("name".to_owned(), name.to_owned()));
@@ -91,7 +102,7 @@ mod tests {
             variables: variables.collect(),
             default_host: None,
         };
-        Invocation::new(&args, &environment).with_settings("default", Some(Path::new("/a b")))
+        Invocation::new(&args, &environment, &[]).with_settings("default", Some(Path::new("/a b")))
     }
 
     #[test]
@@ -115,6 +126,23 @@ mod tests {
             "cd '/a b' && export ETCD_DATA_DIR='$d' && varve recover --name=a --auto-rejoin=true"
         );
         assert!(!command("--discovery-proxy http://root:secret@proxy", &[]).contains("secret"));
+    }
+
+    #[test]
+    fn the_command_omits_the_flags_that_the_configuration_file_overrides() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("a.yml");
+        std::fs::write(&file, "name: a\n").unwrap();
+        let file = format!("--config-file={}", file.display());
+        let args = [&file, "--name=b", "--data-dir=b", "--auto-rejoin=true"].map(str::to_owned);
+        let parsed = crate::config::Config::parse(&args, &Environment::default());
+        let Ok(crate::config::Parsed::Run(run)) = parsed else {
+            panic!("{parsed:?}");
+        };
+        assert_eq!(
+            run.config.origin.invocation.with_settings("a", None),
+            format!("varve recover {file} --auto-rejoin=true")
+        );
     }
 
     #[test]

@@ -1,6 +1,5 @@
 //! The command line, in which this command's arguments and the member's flags can be mixed.
 use std::ffi::OsString;
-use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{ArgAction, Command, CommandFactory as _, Parser};
@@ -8,11 +7,10 @@ use varve_archive::{Target, format_time, unix_ms};
 use varve_settings::sources::repeatable;
 use varve_settings::time::PointInTime;
 use varve_state::directory::absolute;
-use varve_state::layout::DataDir;
 use varve_state::recover::is_url;
 use varve_syntax::shell;
 
-use crate::config::{Config, Environment, Warning};
+use crate::config::{Config, Environment};
 
 /// Recover a cluster that has lost its quorum or all of its members
 ///
@@ -126,36 +124,6 @@ fn separate(args: &[OsString]) -> Vec<OsString> {
 impl Args {
     pub(super) fn read(args: &[OsString]) -> Result<Self, ExitCode> {
         crate::commands::parse("varve recover", &separate(args))
-    }
-
-    /// Rejects a directory flag that a configuration file overrides with another directory. A unit's flags are exempt,
-    /// because its member ignores them too.
-    pub(super) fn check_directories(
-        &self,
-        config: &Config,
-        warnings: &[Warning],
-    ) -> Result<(), String> {
-        let has_file = warnings
-            .iter()
-            .any(|it| matches!(it, Warning::FromFile { .. }));
-        if !has_file || self.service.is_some() {
-            return Ok(());
-        }
-        let dir = DataDir::new(&config.data_dir, config.wal_dir.as_deref());
-        for (flag, value) in repeatable(&self.member_flags, &[]).flags {
-            let used = match flag.as_str() {
-                "data-dir" => absolute(&dir.root),
-                "wal-dir" => absolute(&dir.wal),
-                _ => continue,
-            };
-            if !value.is_empty() && absolute(Path::new(&value)) != used {
-                return Err(format!(
-                    "the configuration file overrides --{flag} with {}; remove the flag, or set {flag} in a copy of the file",
-                    shell::path(&used)
-                ));
-            }
-        }
-        Ok(())
     }
 
     pub(super) fn target(&self) -> Target {

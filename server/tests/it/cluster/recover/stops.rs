@@ -61,16 +61,37 @@ fn committed_entries_that_continue_no_source_are_left_to_the_operator() {
 }
 
 #[test]
-fn a_directory_flag_that_the_configuration_file_overrides_is_rejected() {
+fn a_flag_that_the_configuration_file_overrides_with_another_value_is_rejected() {
     require_varve();
     let dir = crate::harness::scratch();
-    std::fs::write(dir.path().join("a.yml"), "data-dir: a.etcd\n").unwrap();
-    for flag in ["--data-dir", "--wal-dir"] {
+    let url = format!("http://{}:2380", crate::harness::own_address());
+    let file = format!(
+        "name: a\nlisten-peer-urls: {url}\ninitial-advertise-peer-urls: {url}\ninitial-cluster: a={url}\n"
+    );
+    std::fs::write(dir.path().join("a.yml"), file).unwrap();
+    let run = |flags: &[String]| {
         let mut command = Command::new(binary().path);
-        let args = ["recover", "--config-file=a.yml", flag, "new"];
-        let refusal = finish(command.current_dir(dir.path()).args(args), 1);
-        assert!(refusal.contains(&format!("overrides {flag}")), "{refusal}");
+        let command = command.args(["recover", "--config-file=a.yml"]).args(flags);
+        finish(command.current_dir(dir.path()), 1)
+    };
+    let (own, other) = (format!("a={url}"), format!("a={url}1"));
+    let mut equal = vec!["--log-level=debug".to_owned()];
+    for (flag, same, different) in [
+        ("--data-dir", "a.etcd", "new"),
+        ("--wal-dir", "a.etcd/member/wal", "new"),
+        ("--name", "a", "b"),
+        ("--initial-cluster", &own, &other),
+        ("--initial-cluster-token", "etcd-cluster", "new"),
+        ("--initial-advertise-peer-urls", &url, &other[2..]),
+        ("--quota-backend-bytes", "0", "1000000"),
+        ("--peer-cert-file", "", "a.crt"),
+    ] {
+        let refusal = run(&[format!("{flag}={different}")]);
+        assert!(refusal.contains(&format!("overrides {flag} ")), "{refusal}");
+        equal.push(format!("{flag}={same}"));
     }
+    let stopped = run(&equal);
+    assert!(stopped.contains("no source has usable data"), "{stopped}");
 }
 
 #[test]
