@@ -1,9 +1,10 @@
-//! Snapshots restored by `varveutl` and by etcdutl, each opened by Varve and by etcd.
+//! Snapshots and archives restored by `varveutl` and by etcdutl, each opened by Varve and by etcd.
 use std::process::Command;
 
 use varve_proto::etcdserverpb::HashKvRequest;
 
 use crate::client::{Client, State, block_on};
+use crate::cluster::group::etcd_36;
 use crate::harness::{Member, PEER_PORT, Program, Server, require_varve, scratch};
 
 /// What a client sees, and the hash of the key space.
@@ -24,13 +25,16 @@ fn run(command: &mut Command) {
 }
 
 #[test]
-#[ignore = "needs etcd 3.5 (VARVE_ETCD_DIR)"]
+#[ignore = "needs etcd 3.5 and 3.6 (VARVE_ETCD_DIR, VARVE_ETCD36)"]
 fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
     require_varve();
     let varveutl = varve_testkit::program("varveutl");
     let [etcd, etcdctl, etcdutl] = ["etcd", "etcdctl", "etcdutl"].map(varve_testkit::etcd35);
-    let dir = scratch();
-    let server = Member::new(dir.path()).in_etcds_file().start();
+    let (dir, archive) = (scratch(), scratch());
+    let archive = format!("file://{}", archive.path().display());
+    let mut source = Member::new(dir.path()).in_etcds_file();
+    source.flags.push(format!("--archive={archive}"));
+    let server = source.start();
     block_on(async {
         let mut client = Client::connect(&server).await;
         let lease = client.grant(100_000, 7).await;
@@ -52,32 +56,49 @@ fn clusters_restored_by_either_tool_answer_alike_on_either_server() {
         path: etcd,
         flags: Vec::new(),
     };
-    for (tool, name, flag) in [
-        (&varveutl, "ours", Some("--bump-revision=0")),
-        (&varveutl, "bumped", None),
-        (&etcdutl, "theirs", None),
+    let snapshot = ["snapshot", "restore", saved.to_str().unwrap()];
+    for (tool, name, command, flag) in [
+        (&varveutl, "ours", snapshot, Some("--bump-revision=0")),
+        (&varveutl, "bumped", snapshot, None),
+        (&varveutl, "archived", ["restore", "--from", &archive], None),
+        (&etcdutl, "theirs", snapshot, None),
     ] {
         std::fs::create_dir(dir.path().join(name)).unwrap();
         let ours = Member::new(&dir.path().join(name)).in_etcds_file();
         let peer = format!("http://{}:{PEER_PORT}", ours.address);
         run(Command::new(tool)
-            .args(["snapshot", "restore", "--name", "s1"])
+            .args(command)
+            .args(["--name", "s1"])
             .args(flag)
             .args(["--initial-cluster", &format!("s1={peer}")])
             .args(["--initial-cluster-token", "tkn"])
             .args(["--initial-advertise-peer-urls", &peer])
             .arg("--data-dir")
-            .arg(&ours.data_dir)
-            .arg(&saved));
+            .arg(&ours.data_dir));
         let theirs = Member {
             program: etcd.clone(),
             ..ours.clone()
         };
-        for member in [ours, theirs] {
+        let mut members = vec![theirs, ours.clone()];
+        if name == "archived" {
+            // etcd 3.6 upgrades the directory, so it needs an untouched one of its own.
+            let newer = Member {
+                program: etcd_36().unwrap(),
+                data_dir: ours.data_dir.with_extension("3.6"),
+                ..ours.clone()
+            };
+            run(Command::new("cp")
+                .arg("-r")
+                .args([&ours.data_dir, &newer.data_dir]));
+            members.push(newer);
+        } else {
+            members.reverse();
+        }
+        for member in members {
             let server = member.start();
             let found = block_on(async { Client::connect(&server).await.all(0).await });
             assert_eq!(found.kvs, kvs, "{name}, {:?}", member.program);
-            if name == "bumped" {
+            if ["bumped", "archived"].contains(&name) {
                 assert!(found.header.unwrap().revision > 1 << 40);
             } else {
                 assert_eq!(look(&server), before, "{name}, {:?}", member.program);
