@@ -24,7 +24,8 @@ use varve_raftnode::membership::Cluster;
 use varve_vfs::DynFs;
 
 pub use self::build::{BuildError, Built, ClusterId, NewCluster};
-use self::candidate::{Candidate, Method, Served};
+pub use self::candidate::Served;
+use self::candidate::{Candidate, Method};
 use self::choice::Relation;
 pub use self::provenance::Provenance;
 pub use self::revision::Bump;
@@ -64,15 +65,6 @@ pub struct Survey<'a> {
     /// The member's own directory comes first.
     pub sources: Vec<Source>,
     candidates: Vec<Candidate>,
-}
-
-#[derive(Clone, Copy, Debug)]
-pub struct OwnEnd {
-    pub cluster_id: Option<u64>,
-    /// The term and the index.
-    pub entry: (u64, u64),
-    /// The last one that clients can have seen in the database, which may be behind the WAL.
-    pub revision: i64,
 }
 
 /// The data that a recovery uses.
@@ -184,26 +176,26 @@ impl<'a> Survey<'a> {
     }
 
     /// Where the member's own data ends, including any that `--follow` has moved aside.
-    pub fn own_end(&self) -> OwnEnd {
+    pub fn own_end(&self) -> Served {
+        let served = || self.own().filter(|it| it.unserved.is_none());
+        let highest = served().map(Source::highest_revision).fold(0, i64::max);
         if let Some(recovery) = self.own().find_map(|it| it.unserved.as_ref()) {
-            return OwnEnd {
+            let revision = recovery.served_revision;
+            return Served {
                 cluster_id: recovery.provenance.source_cluster_id,
-                entry: recovery.provenance.source_end,
-                revision: recovery.served_revision,
+                end: recovery.provenance.source_end,
+                revisions: (revision, highest.max(revision)),
             };
         }
-        let ends = self
-            .own()
+        let ends = served()
             .flat_map(Source::ends)
             .map(|it| (it.term, it.index));
-        let revisions = self
-            .own()
-            .filter_map(|it| Some(it.database.as_ref()?.position.revision));
-        let mut used = self.own().filter(|it| !it.is_empty());
-        OwnEnd {
+        let revisions = served().filter_map(|it| Some(it.database.as_ref()?.position.revision));
+        let mut used = served().filter(|it| !it.is_empty());
+        Served {
             cluster_id: used.find_map(|it| it.cluster_id),
-            entry: ends.max().unwrap_or_default(),
-            revision: revisions.max().unwrap_or(0),
+            end: ends.max().unwrap_or_default(),
+            revisions: (revisions.max().unwrap_or(0), highest),
         }
     }
 
@@ -220,7 +212,7 @@ impl Chosen<'_> {
         self.candidate.describe(&self.survey.sources)
     }
 
-    fn served(&self) -> Served {
+    pub fn served(&self) -> Served {
         self.candidate.served(&self.survey.sources)
     }
 
@@ -242,20 +234,10 @@ impl Chosen<'_> {
         self.candidate.committed
     }
 
-    /// The last cluster that served the data.
-    pub fn cluster_id(&self) -> Option<u64> {
-        self.served().cluster_id
-    }
-
     /// Whether the data is proven to be from another log than the committed `position`.
     pub fn contradicts(&self, position: Position) -> bool {
         let (candidate, sources) = (self.candidate, &self.survey.sources);
         !candidate.is_unserved(sources) && candidate.includes(position, sources) == Some(false)
-    }
-
-    /// The bounds of the last revision that it has served.
-    pub fn revisions(&self) -> (i64, i64) {
-        self.served().revisions
     }
 
     /// The member's own engine, or else that of the data directory that it is recovered from.

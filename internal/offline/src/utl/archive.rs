@@ -22,15 +22,12 @@ pub(super) fn run(
     format: Format,
     console: &mut Console<'_>,
 ) -> Result<()> {
-    let is_json = match format {
-        Format::Simple => false,
-        Format::Json => true,
-        Format::Fields | Format::Table => {
-            return Err(bad_feature(
-                "archive commands support the output formats simple and json",
-            ));
-        }
-    };
+    if !matches!(format, Format::Simple | Format::Json) {
+        return Err(bad_feature(
+            "archive commands support the output formats simple and json",
+        ));
+    }
+    let is_json = format == Format::Json;
     match command {
         ArchiveCommand::List(location) => list(location, is_json, console),
         ArchiveCommand::Verify(args) => verify(args, is_json, console),

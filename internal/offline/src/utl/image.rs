@@ -31,14 +31,11 @@ pub(super) fn copy_file(
         skip_digest || Digest::is_in_file_of(source.len()?),
         "snapshot missing hash but --skip-hash-check=false"
     );
-    let mut target = Target::create(fs, to)?;
-    let digest = Digest::copy(&*source, &mut |block| {
-        progress.advance(block.len() as u64);
-        target.append(block)
-    })?;
+    let target = create(fs, to)?;
+    let digest = Digest::copy(&*source, &mut |block| append(&*target, to, block, progress))?;
     // The check runs while the disk writes the copy.
     std::thread::scope(|scope| {
-        let syncing = scope.spawn(|| target.file.sync_data());
+        let syncing = scope.spawn(|| target.sync_data());
         let checked = check_copy(fs, from, to, digest, skip_digest);
         let synced = syncing.join().unwrap_or_else(|panic| resume_unwind(panic));
         synced.with_context(|| format!("failed to sync {}", to.display()))?;
@@ -83,13 +80,12 @@ pub(super) fn export(
 ) -> Result<()> {
     check(from, &from.path, skip_hash_check)?;
     let engine = from.lsm()?.context("only LSM databases can be exported")?;
-    let (mut image, mut target) = (engine.export()?, Target::create(fs, to)?);
+    let (mut image, target) = (engine.export()?, create(fs, to)?);
     let mut block = vec![0; BLOCK_BYTES];
     while let read @ 1.. = image.read(&mut block)? {
-        target.append(&block[..read])?;
-        progress.advance(read as u64);
+        append(&*target, to, &block[..read], progress)?;
     }
-    Ok(target.file.sync_data()?)
+    Ok(target.sync_data()?)
 }
 
 /// Checks `database`, which is `source` or its copy.
@@ -112,23 +108,13 @@ fn check(database: &DbFile, source: &Path, skip_hash_check: bool) -> Result<()> 
     verdict.warn_of_faults(&mut Console::new(&mut io::sink(), &mut io::stderr()))
 }
 
-struct Target<'a> {
-    path: &'a Path,
-    file: Box<dyn File>,
-    len: u64,
+fn create(fs: &DynFs, path: &Path) -> Result<Box<dyn File>> {
+    let file = fs.open(path, OpenOptions::create_new().with_mode(0o600));
+    file.with_context(|| format!("failed to create {}", path.display()))
 }
 
-impl<'a> Target<'a> {
-    fn create(fs: &DynFs, path: &'a Path) -> Result<Self> {
-        let file = fs.open(path, OpenOptions::create_new().with_mode(0o600));
-        let file = file.with_context(|| format!("failed to create {}", path.display()))?;
-        Ok(Self { path, file, len: 0 })
-    }
-
-    fn append(&mut self, block: &[u8]) -> Result<()> {
-        let written = self.file.write_all_at(block, self.len);
-        written.with_context(|| format!("failed to write {}", self.path.display()))?;
-        self.len += block.len() as u64;
-        Ok(())
-    }
+fn append(file: &dyn File, path: &Path, block: &[u8], progress: &mut Progress) -> Result<()> {
+    progress.advance(block.len() as u64);
+    let written = file.len().and_then(|end| file.write_all_at(block, end));
+    written.with_context(|| format!("failed to write {}", path.display()))
 }

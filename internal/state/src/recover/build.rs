@@ -276,14 +276,14 @@ impl Chosen<'_> {
             provenance: Provenance {
                 cluster_id: built.cluster_id,
                 revision: built.revision,
-                source_cluster_id: self.cluster_id(),
+                source_cluster_id: self.served().cluster_id,
                 source_end,
                 source_revision,
                 restore_id: built.restore_id,
             },
             source_members: base.members().or(built.data.members.as_ref()).cloned(),
             replaced_members: self.survey.own_members().cloned(),
-            served_revision: served_revision.max(self.survey.own_end().revision),
+            served_revision: served_revision.max(self.survey.own_end().revisions.0),
             is_restore: new.is_restore(),
         };
         let path = staged.provenance();

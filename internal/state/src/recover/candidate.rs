@@ -25,12 +25,12 @@ pub(super) enum Method {
 
 /// Where data ends in the last cluster that served it. Candidates are ranked and described by this.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Served {
-    pub(super) cluster_id: Option<u64>,
+pub struct Served {
+    pub cluster_id: Option<u64>,
     /// The term and the index of the last entry.
-    pub(super) end: (u64, u64),
-    /// The bounds of its last revision. The lower one is the base's, or 0 if it is unknown.
-    pub(super) revisions: (i64, i64),
+    pub end: (u64, u64),
+    /// The bounds of its last revision. The lower one is the database's, which may be behind the WAL, or 0 if it is unknown.
+    pub revisions: (i64, i64),
 }
 
 /// A state that a recovery could create. Sources are identified by their positions.

@@ -13,24 +13,19 @@ use varve_proto::raftpb::Entry;
 use varve_raftnode::membership::{Attributes, Cluster};
 
 use super::candidate::Method;
-use super::{Chosen, Survey};
+use super::{Chosen, Served, Survey};
 use crate::archive_replay::replay::parse_extra;
 use crate::stored_log::is_conf_change;
 
 type Failure = Box<dyn Error>;
 
 /// A membership, and where the data that has it ends.
-struct Dated {
-    members: Cluster,
-    /// The bounds of the last revision.
-    revisions: (i64, i64),
-    /// The term and the index of the last entry.
-    end: (u64, u64),
-}
+struct Dated(Cluster, Served);
 
 /// A membership, and the changes in the entries that follow it.
+#[derive(Default)]
 struct Replay {
-    base: Cluster,
+    base: Option<Cluster>,
     conf_changes: Vec<Entry>,
     published: Vec<(u64, Attributes)>,
 }
@@ -47,24 +42,21 @@ impl Chosen<'_> {
         if !survey.is_deliberate() {
             return Ok(members.or_else(|| survey.own_members().cloned()));
         }
-        let chosen = members.map(|members| Dated {
-            members,
-            revisions: self.revisions(),
-            end: self.served().end,
-        });
+        let chosen = members.map(|members| Dated(members, self.served()));
         let base = self.base();
         let used = base.archive.as_ref().map(|_| &base.name);
-        // `--use` may be the way around an unreadable archive.
         let mut skip = |name: &str, cause: &dyn Display| {
             warnings.push(format!(
                 "Warning: the old voters may be out of date, because the members in {name} are unknown: {cause}."
             ));
         };
+        // `--use` may be the way around an unreadable archive.
         let archived = (used.or(survey.request.archive.as_ref())).and_then(|url| {
             let read = survey.archived_membership(url);
             read.inspect_err(|error| skip(url, error)).ok()?
         });
-        let (own, dir) = (survey.own_membership(), &survey.sources[0]);
+        let (own, dir) = (survey.own_members(), &survey.sources[0]);
+        let own = own.map(|members| Dated(members.clone(), survey.own_end()));
         if own.is_none() && !dir.is_empty() && self.candidate.sources().all(|at| at != 0) {
             skip(&dir.name, &"it has no readable database");
         }
@@ -72,7 +64,7 @@ impl Chosen<'_> {
             .into_iter()
             .flatten()
             .reduce(|best, next| if next.replaces(&best) { next } else { best });
-        Ok(latest.map(|it| it.members))
+        Ok(latest.map(|it| it.0))
     }
 
     fn members_at_end(&self) -> Result<Option<Cluster>, Failure> {
@@ -81,18 +73,16 @@ impl Chosen<'_> {
         if is_replayed || base.unserved.is_some() {
             return Ok(base.members().cloned());
         }
-        let (mut replay, applied) = if let Some(archived) = &base.archive {
+        let mut replay = Replay::default();
+        let applied = if let Some(archived) = &base.archive {
             let mut chain = archived.chain.borrow_mut();
-            let Some(replay) = Replay::of_chain(&mut chain)? else {
+            if !replay.add_chain(&mut chain)? {
                 return Ok(None);
-            };
-            (replay, chain.position().index)
+            }
+            chain.position().index
         } else {
-            let members = base.members().cloned();
-            (
-                Replay::new(members.unwrap_or_else(|| Cluster::new(0, 0))),
-                base.database.as_ref().map_or(0, |it| it.position.index),
-            )
+            replay.base = base.members().cloned();
+            base.database.as_ref().map_or(0, |it| it.position.index)
         };
         if let Some(wal) = self.candidate.wal_in(&self.survey.sources) {
             let last = match self.survey.request.target {
@@ -108,16 +98,6 @@ impl Chosen<'_> {
 }
 
 impl Survey<'_> {
-    fn own_membership(&self) -> Option<Dated> {
-        let (end, own) = (self.own_end(), self.own());
-        let highest = own.map(|it| it.unserved.as_ref().map_or(it.highest_revision(), |_| 0));
-        Some(Dated {
-            members: self.own_members()?.clone(),
-            revisions: (end.revision, highest.fold(end.revision, i64::max)),
-            end: end.entry,
-        })
-    }
-
     fn archived_membership(&self, url: &str) -> Result<Option<Dated>, Failure> {
         let archive = self.request.read_archive(url)?;
         if archive.histories().is_empty() {
@@ -125,54 +105,49 @@ impl Survey<'_> {
         }
         let timeline = self.request.timeline.as_deref();
         let mut chain = archive.plan(Target::Latest, timeline)?;
-        let replay = Replay::of_chain(&mut chain)?;
+        let mut replay = Replay::default();
+        let is_known = replay.add_chain(&mut chain)?;
         let (revision, end) = (chain.history().latest.revision, chain.position());
-        Ok(replay.map(|replay| Dated {
-            members: replay.finish(),
-            revisions: (revision, revision),
+        let served = Served {
+            cluster_id: None,
             end: (end.term, end.index),
-        }))
+            revisions: (revision, revision),
+        };
+        Ok(is_known.then(|| Dated(replay.finish(), served)))
     }
 }
 
 impl Dated {
     /// Whether `other` is earlier, or is from a cluster on other hosts. Terms and indexes begin again with a recovery, so
     /// the revisions come first.
-    fn replaces(&self, other: &Self) -> bool {
-        let urls: Vec<_> = (self.members.members().flat_map(|it| &it.peer_urls)).collect();
-        let mut other_urls = other.members.members().flat_map(|it| &it.peer_urls);
-        if self.revisions.0 > other.revisions.1 || !other_urls.any(|url| urls.contains(&url)) {
+    fn replaces(&self, Self(others, other): &Self) -> bool {
+        let Self(members, own) = self;
+        let urls: Vec<_> = members.members().flat_map(|it| &it.peer_urls).collect();
+        let mut other_urls = others.members().flat_map(|it| &it.peer_urls);
+        if own.revisions.0 > other.revisions.1 || !other_urls.any(|url| urls.contains(&url)) {
             return true;
         }
-        self.revisions.1 >= other.revisions.0 && self.end > other.end
+        own.revisions.1 >= other.revisions.0 && own.end > other.end
     }
 }
 
 impl Replay {
-    fn new(base: Cluster) -> Self {
-        Self {
-            base,
-            conf_changes: Vec::new(),
-            published: Vec::new(),
-        }
-    }
-
-    /// Reads `chain` up to its target or its first gap. Returns `None` for a version 1 archive.
-    fn of_chain(chain: &mut Chain) -> Result<Option<Self>, Failure> {
+    /// Reads `chain` up to its target or its first gap. Returns `false` for a version 1 archive.
+    fn add_chain(&mut self, chain: &mut Chain) -> Result<bool, Failure> {
         let Some(extra) = chain.fetch_extra()? else {
-            return Ok(None);
+            return Ok(false);
         };
-        let mut replay = Self::new(Cluster::from_v2(&parse_extra(&extra)?.0, 0, 0)?);
+        self.base = Some(Cluster::from_v2(&parse_extra(&extra)?.0, 0, 0)?);
         loop {
             let frame = match chain.next_frame() {
                 Err(error) if error.is_data_loss() => None,
                 frame => frame?,
             };
             let Some(frame) = frame else {
-                return Ok(Some(replay));
+                return Ok(true);
             };
             for entry in frame.entries {
-                replay.add(entry);
+                self.add(entry);
             }
         }
     }
@@ -190,7 +165,8 @@ impl Replay {
         let publishers = self.published.iter().map(|(id, _)| *id);
         let accepted: Vec<_> = promoted(&self.conf_changes).chain(publishers).collect();
         let was_accepted = |id: u64| accepted.contains(&id);
-        let mut members = preview(self.base, &self.conf_changes, Some(&was_accepted));
+        let base = self.base.unwrap_or_else(|| Cluster::new(0, 0));
+        let mut members = preview(base, &self.conf_changes, Some(&was_accepted));
         for (id, attributes) in self.published {
             members.set_attributes(id, attributes);
         }

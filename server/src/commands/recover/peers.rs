@@ -356,7 +356,7 @@ impl Peers {
                  a forced start has left it out, move its files aside, and run this command again"
             ));
         }
-        let own = survey.own_end().revision;
+        let own = survey.own_end().revisions.0;
         if let Some(theirs) = restored
             .and_then(|it| it.revision)
             .filter(|theirs| *theirs < own)

@@ -5,7 +5,7 @@ use indicatif::HumanBytes;
 use sha2::{Digest as _, Sha256};
 use varve_diagnosis::{LONG_REVISION_EFFECT, LONG_REVISION_REMEDY, REVISION_LIMIT};
 use varve_state::directory::absolute;
-use varve_state::recover::{Bump, Chosen, OwnEnd, Source, Survey};
+use varve_state::recover::{Bump, Chosen, Served, Source, Survey};
 use varve_syntax::shell;
 
 use super::args::Args;
@@ -153,10 +153,10 @@ impl<'a> Report<'a> {
 
     /// States only positions. Equal IDs and a lower index do not prove that the recovered data includes this member's.
     fn comparison(&self, target: &Target) -> Option<String> {
-        let OwnEnd {
+        let Served {
             cluster_id,
-            entry: own,
-            revision,
+            end: own,
+            revisions: (revision, _),
         } = self.survey.own_end();
         let Some(recovery) = target.provenance else {
             return (own.1 > 0).then(|| format!(
@@ -204,11 +204,11 @@ impl<'a> Report<'a> {
             format!("Use {}.", chosen.describe()),
             "Writes that none of these sources has are lost.".to_owned(),
         ];
-        let cluster = chosen.cluster_id();
+        let cluster = chosen.served().cluster_id;
         let cluster = cluster.map_or("an unknown cluster".to_owned(), |id| {
             format!("cluster {id:x}")
         });
-        let revision = match chosen.revisions() {
+        let revision = match chosen.served().revisions {
             (0, _) => "an unknown revision".to_owned(),
             (low, high) if low == high => format!("revision {low}"),
             (low, high) => format!("a revision from {low} to {high}"),
