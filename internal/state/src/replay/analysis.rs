@@ -206,7 +206,7 @@ impl Inputs<'_> {
             }
         };
 
-        let (mut reached, mut stop) = (replay.index(), failure);
+        let (mut reached, mut stop) = (replay.machine.applier.applied, failure);
         if let Some(doubted) = replay.doubts.first() {
             recorder.rewind(doubted.mark)?;
             (reached, stop) = (doubted.index - 1, Some(doubted.reason()));
@@ -241,7 +241,7 @@ impl Inputs<'_> {
     /// A copy of `base`, or else the empty state, which a replay may change.
     pub(super) fn copy_of(&self, base: Option<&Stored>) -> Result<Stored, Error> {
         match base {
-            Some(it) => Stored::copy(&*it.backend.engine().snapshot()?, it.role, self.scratch),
+            Some(base) => base.duplicate(self.scratch),
             None => Stored::new(self.scratch.backend()?, Role::Member),
         }
     }

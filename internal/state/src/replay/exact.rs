@@ -69,10 +69,6 @@ impl<'a> Replay<'a> {
         Ok(replay)
     }
 
-    pub(super) fn index(&self) -> u64 {
-        self.machine.applier.applied
-    }
-
     pub(super) fn step(
         &mut self,
         log: &Log,

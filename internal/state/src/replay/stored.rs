@@ -110,6 +110,11 @@ impl Stored {
         Ok(open_store(self.backend.clone(), true)?)
     }
 
+    /// Another copy, which a replay may change.
+    pub(super) fn duplicate(&self, scratch: &Scratch) -> Result<Self, Error> {
+        Self::copy(&*self.backend.engine().snapshot()?, self.role, scratch)
+    }
+
     /// etcd 3.4 saves its index only when keys change, so later entries may have changed leases, alarms and the
     /// compaction revision.
     pub(super) const fn may_be_ahead_of_index(&self) -> bool {
