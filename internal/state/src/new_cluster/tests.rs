@@ -381,19 +381,17 @@ fn a_restore_exceeds_or_reports_a_replaced_member_whose_database_is_unreadable()
         let built = recover::restore(&fs, source, &place, &new, &mut |_| ()).unwrap();
         built.data.warnings.join("\n")
     };
-    restore("a", 1000);
+    assert!(restore("a", 1000).contains("failed to read the old members"));
+    let unread = "failed to read the database in";
     let old = DataDir::new(&dir.path().join("a"), None);
     std::fs::write(old.db(), [1; 8192]).unwrap();
     // The record has revision 1007, and the WAL two entries.
     let warnings = restore("a.first", 1);
     assert!(
-        warnings.contains("has reached 1009") && !warnings.contains("failed"),
+        warnings.contains("has reached 1009") && !warnings.contains(unread),
         "{warnings}"
     );
     std::fs::remove_file(old.provenance()).unwrap();
     let warnings = restore("a.second", 1);
-    assert!(
-        warnings.contains("failed to read the database in"),
-        "{warnings}"
-    );
+    assert!(warnings.contains(unread), "{warnings}");
 }
