@@ -84,7 +84,7 @@ fn a_flag_that_the_configuration_file_overrides_with_another_value_is_rejected()
         ("--initial-cluster-token", "etcd-cluster", "new"),
         ("--initial-advertise-peer-urls", &url, &other[2..]),
         ("--quota-backend-bytes", "0", "1000000"),
-        ("--peer-cert-file", "", "a.crt"),
+        ("--advertise-client-urls", "", &url),
     ] {
         let refusal = run(&[format!("{flag}={different}")]);
         assert!(refusal.contains(&format!("overrides {flag} ")), "{refusal}");
