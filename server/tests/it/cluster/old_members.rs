@@ -318,6 +318,11 @@ fn members_that_a_forced_restore_has_removed_stop() {
 fn a_forced_restore_with_a_new_cluster_id_never_serves_beside_the_old_members() {
     let mut group = cluster(3, &FLAGS);
     let backup = save(&group);
+    // Members that were restored themselves doubt a report of their removal.
+    for seat in ALL {
+        restore(&mut group, seat, &backup);
+    }
+    group.start_all();
     restore_with(&mut group, 0, &backup, &[]);
     group.ctl_at_last(&[1], &["put", "account", "later"]);
     group.seats[0].flags = vec!["--force-new-cluster".into()];
