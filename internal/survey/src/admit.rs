@@ -8,9 +8,9 @@ use varve_diagnosis::failure::{Cause, Failure};
 use crate::probe;
 use crate::roster::Roster;
 use crate::route::Route;
-use crate::survey::Survey;
+use crate::survey::{MAX_ATTEMPTS, Survey};
 use crate::transport::Reply;
-use crate::urls::address;
+use crate::urls::normalized;
 
 /// Every Varve member rejects this request, and identifies itself in the response.
 const IDENTIFY_PATH: &str = "/varve/watchers?member=0";
@@ -65,16 +65,16 @@ impl Survey<'_> {
     }
 
     pub(crate) fn is_endpoint(&self, url: &str) -> bool {
-        self.endpoints.iter().any(|it| address(it) == address(url))
+        self.endpoints
+            .iter()
+            .any(|it| normalized(it) == normalized(url))
     }
 
     /// Compares the IDs of the server at `url` with the roster.
     pub(crate) async fn inspect(&self, url: &str, roster: &Roster) -> Admission<()> {
         let sender = Box::pin(self.identify_anonymously(url)).await;
-        // A gRPC proxy lists itself, without an ID, instead of the members.
-        let is_proxied = roster.list.members.iter().any(|it| it.id == 0);
         let verdict = match &sender {
-            Ok(it) if is_proxied => Box::pin(self.check_behind_proxy(url, *it)).await,
+            Ok(it) if roster.is_proxied() => Box::pin(self.check_behind_proxy(url, *it)).await,
             Ok(it) => check_listed(*it, roster),
             Err(failure) => Err(failure.clone()),
         };
@@ -89,7 +89,6 @@ impl Survey<'_> {
         let status = probe::status(&self.clients.user, self.timeouts).await?;
         let ours = status.header.unwrap_or_default();
         let cluster_id = match sender.cluster_id {
-            0 if sender.member_id != 0 && sender.member_id == ours.member_id => return Ok(()),
             // etcd's metrics have no cluster ID.
             0 => {
                 let header = probe::sender(&self.prober, url, self.timeouts).await?;
@@ -98,10 +97,21 @@ impl Survey<'_> {
             id => id,
         };
         match cluster_id {
-            0 => Err(Failure::new(Cause::OutOfReach, UNIDENTIFIED)),
+            0 => self.find_backend(sender.member_id).await,
             id if id == ours.cluster_id => Ok(()),
             id => Err(other_cluster(id)),
         }
+    }
+
+    /// Fails unless member `id` is behind the endpoints' gRPC proxy, which passes each request to another member.
+    async fn find_backend(&self, id: u64) -> Result<(), Failure> {
+        for _ in 0..MAX_ATTEMPTS {
+            let status = probe::status(&self.clients.user, self.timeouts).await?;
+            if id != 0 && status.header.is_some_and(|it| it.member_id == id) {
+                return Ok(());
+            }
+        }
+        Err(Failure::new(Cause::OutOfReach, UNIDENTIFIED))
     }
 
     /// Varve has its IDs in the headers of a report, etcd has its member ID in the metrics, and some URLs serve only gRPC.

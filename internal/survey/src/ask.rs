@@ -15,13 +15,12 @@ use varve_diagnosis::reports::for_member;
 use crate::admit::{ONLY_LOOPBACK, TIMED_OUT};
 use crate::roster::{Identity, Roster};
 use crate::route::Route;
-use crate::survey::{Preference, Survey};
+use crate::survey::{MAX_ATTEMPTS, Preference, Survey};
 use crate::transport::HttpError;
+use crate::unconfirmed::Unconfirmed;
 use crate::urls::{address, advertises, is_local, usable_urls};
 
 const MISDIRECTED_REQUEST: u16 = 421;
-/// A random choice among five members misses one this often less than once in a thousand times.
-const MAX_ATTEMPTS: u32 = 32;
 
 /// One member's report, or why there is none.
 #[derive(Debug)]
@@ -96,9 +95,16 @@ impl Survey<'_> {
                 });
             }
         }
+        let is_unconfirmed =
+            |it: &&Response<T>| it.route.as_ref().is_some_and(|it| roster.warns_of(it));
+        let names = responses
+            .iter()
+            .filter(is_unconfirmed)
+            .map(|it| it.member.clone());
+        let unconfirmed = Unconfirmed::new(names.collect()).map(|it| it.to_string());
         Ok(Responses {
             responses,
-            warnings: roster.warnings().collect(),
+            warnings: roster.warnings().chain(unconfirmed).collect(),
             not_queried: Some(Vec::new()),
         })
     }

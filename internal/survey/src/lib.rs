@@ -10,12 +10,14 @@
 //! 3. If the user chose TLS, no request goes to a plaintext URL that is not an endpoint.
 //! 4. A response counts only if it comes from the intended member of the intended cluster.
 //! 5. A member that does not respond stays in the result, with the cause.
+//! 6. Two requests to one URL may reach different members, because it may lead to a load balancer or a gRPC proxy.
 #![forbid(unsafe_code)]
 #![allow(missing_docs, reason = "only the other Varve crates use these items")]
 
 mod admit;
 mod ask;
 mod clients;
+mod leaders;
 mod login;
 mod members;
 pub mod probe;
@@ -25,6 +27,7 @@ pub mod servers;
 mod survey;
 mod transport;
 mod twins;
+mod unconfirmed;
 pub mod urls;
 
 pub use ask::{Response, Responses};
@@ -32,5 +35,6 @@ pub use clients::Clients;
 pub use members::Seen;
 pub use roster::{Identity, Roster};
 pub use route::Route;
-pub use survey::{Preference, Survey};
+pub use survey::{MAX_ATTEMPTS, Preference, Survey};
 pub use transport::{HttpError, Reply, Transport};
+pub use unconfirmed::Unconfirmed;

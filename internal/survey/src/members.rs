@@ -1,4 +1,5 @@
 //! The status and the metrics of each member.
+use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
@@ -15,7 +16,8 @@ use crate::route::Route;
 use crate::survey::{Preference, Survey};
 use crate::transport::Reply;
 use crate::twins::{Process, twin};
-use crate::urls::{address, advertises, is_in_process, is_local, is_shared, own_urls};
+use crate::unconfirmed::Unconfirmed;
+use crate::urls::{address, advertises, is_in_process, is_shared, own_urls};
 
 /// What one member reports about itself.
 #[derive(Debug)]
@@ -57,6 +59,16 @@ impl Seen {
     /// Why the member has no status.
     pub fn cause(&self) -> Option<Cause> {
         self.status.as_ref().err().map(|failure| failure.cause)
+    }
+
+    /// The members whose status may come from a clone. A gRPC proxy has no ID, and its URL is never compared.
+    pub fn unconfirmed(seen: &[Self]) -> Option<Unconfirmed> {
+        let is_unconfirmed = |it: &&Self| {
+            it.member.id != 0
+                && it.status.is_ok()
+                && it.route.as_ref().is_some_and(|route| !route.is_confirmed())
+        };
+        Unconfirmed::new(seen.iter().filter(is_unconfirmed).map(Self::name).collect())
     }
 
     /// Whether other members advertise `url` too, so that each request to it may reach any of them.
@@ -132,6 +144,7 @@ impl Survey<'_> {
         Box::pin(self.compare_routes(&roster)).await;
         let members = list.members.iter();
         let mut seen = join_all(members.map(|it| self.member(it, &roster, &samples))).await;
+        Box::pin(self.exclude_other_quorums(&mut seen, &roster)).await;
         Box::pin(self.confirm_quorum_loss(&mut seen)).await;
         seen
     }
@@ -141,21 +154,18 @@ impl Survey<'_> {
         let header = roster.list.header.unwrap_or_default();
         let is_connected =
             self.connection().is_some() && member.id != 0 && member.id == header.member_id;
-        let own = || {
-            samples
-                .iter()
-                .filter(|it| it.is_from(member, header.cluster_id))
-        };
-        let sample = if is_connected {
-            samples.first()
-        } else {
+        let is_own = |it: &&Sample| it.is_from(member, header.cluster_id);
+        let connected = samples
+            .first()
+            .filter(|it| is_connected && (it.status.is_err() || is_own(it)));
+        let sample = connected.or_else(|| {
             // An endpoint that several members advertise is a load balancer.
-            own().min_by_key(|it| {
+            samples.iter().filter(is_own).min_by_key(|it| {
                 let owners = roster.list.members.iter();
                 let owners = owners.filter(|owner| advertises(owner, &it.url));
                 (owners.count() > 1, !advertises(member, &it.url))
             })
-        };
+        });
         let mut seen = match sample {
             Some(sample) => sample.clone().attribute(member, header.cluster_id),
             None => Box::pin(self.at_client_urls(member, roster, samples)).await,
@@ -166,8 +176,8 @@ impl Survey<'_> {
         match Box::pin(self.check_client_urls(&seen, roster)).await {
             // The endpoint may be a load balancer, which would pass later requests to other members.
             Ok(Some(url))
-                if self.preference == Preference::ClientUrl
-                    && !is_local(url)
+                if (self.preference == Preference::ClientUrl || seen.reply.is_err())
+                    && roster.may_follow(url)
                     && !is_shared(url, &roster.list.members) =>
             {
                 let direct = Box::pin(self.sample_advertised(url, roster)).await;
@@ -218,7 +228,7 @@ impl Survey<'_> {
     /// Checks the other client URLs of a member that has responded. Sends no credentials.
     ///
     /// Fails if any leads to another cluster. If the member was reached through a tunnel or a load balancer, this also
-    /// fails if none works, and returns one that is proven to lead to the same process.
+    /// fails if none works, and returns one that is known to lead to the same cluster.
     async fn check_client_urls<'a>(
         &self,
         seen: &'a Seen,
@@ -269,7 +279,34 @@ impl Survey<'_> {
         let metrics = self.public_metrics(url).await?;
         match Process::is_same(Process::of(&metrics), Process::of(&seen.metrics)) {
             Some(false) => Err(twin()),
-            proof => Ok(proof.is_some()),
+            Some(true) => Ok(true),
+            // The endpoint may have returned another member's metrics.
+            None => {
+                let comparison = self.comparison(roster).await;
+                Ok(comparison.is_confirmed && !comparison.has_twin)
+            }
+        }
+    }
+
+    /// Discards the responses of the members that have formed another cluster.
+    async fn exclude_other_quorums(&self, seen: &mut [Seen], roster: &Roster) {
+        let leader = |it: &Seen| {
+            it.status
+                .as_ref()
+                .ok()
+                .map(|it| it.leader)
+                .filter(|&id| id != 0)
+        };
+        if seen.iter().filter_map(leader).collect::<HashSet<_>>().len() < 2 {
+            return;
+        }
+        for seen in seen {
+            if leader(seen).is_some()
+                && let Some(route) = &seen.route
+                && let Err(why) = self.check_leader(route, roster).await
+            {
+                *seen = Sample::failed(&seen.url, why).attribute(&seen.member, roster.cluster_id());
+            }
         }
     }
 

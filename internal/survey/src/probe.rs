@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use varve_client::proto::etcdserverpb::watch_request::RequestUnion;
 use varve_client::proto::etcdserverpb::{
-    ResponseHeader, StatusRequest, StatusResponse, WatchCreateRequest, WatchRequest, WatchResponse,
+    RangeRequest, RangeResponse, ResponseHeader, StatusRequest, StatusResponse, WatchCreateRequest,
+    WatchRequest, WatchResponse,
 };
 use varve_client::{Client, Code, Error, Method, tls};
 use varve_diagnosis::failure::{Cause, Failure, Refusal};
@@ -115,6 +116,23 @@ pub fn transport_cause(error: &(dyn StdError + 'static)) -> Cause {
         (_, Some(TimedOut)) => Cause::TimedOut,
         _ => Cause::Unknown,
     }
+}
+
+/// Like [`proves_quorum`], for member `id` only. A gRPC proxy may have passed the read to another member.
+pub(crate) fn proves_quorum_of(id: u64, read: Result<RangeResponse, Error>) -> bool {
+    match read {
+        Ok(response) => response.header.is_some_and(|it| it.member_id == id),
+        Err(error) => proves_quorum(Some(error)),
+    }
+}
+
+/// A linearizable read.
+pub(crate) async fn read(client: Client) -> Result<RangeResponse, Error> {
+    let request = RangeRequest {
+        key: "health".into(),
+        ..RangeRequest::default()
+    };
+    Box::pin(client.range(request)).await
 }
 
 /// Interprets the outcome of a linearizable read. Servers check permissions after they have confirmed the quorum.

@@ -3,10 +3,10 @@ use std::num::NonZeroU64;
 
 use futures_util::future::{join, join_all};
 use tokio::sync::OnceCell;
-use varve_client::Code;
 use varve_client::proto::etcdserverpb::{
     Member, MemberListResponse, ResponseHeader, StatusRequest,
 };
+use varve_client::{Client, Code};
 use varve_diagnosis::failure::{Cause, Failure};
 
 use crate::route::Route;
@@ -120,6 +120,17 @@ impl Roster {
         self.list.header.map_or(0, |header| header.cluster_id)
     }
 
+    /// Whether the list is that of a gRPC proxy, which lists itself, without an ID, instead of the members.
+    pub(crate) fn is_proxied(&self) -> bool {
+        self.list.members.iter().any(|it| it.id == 0)
+    }
+
+    /// Whether a response from `route` needs an [`Unconfirmed`](crate::Unconfirmed) warning. A gRPC proxy's URL is no
+    /// member's, and is never compared.
+    pub fn warns_of(&self, route: &Route) -> bool {
+        !route.is_confirmed() && !self.is_proxied()
+    }
+
     /// Whether an endpoint leads to member `id`.
     pub(crate) fn has_endpoint_of(&self, id: u64) -> bool {
         self.endpoints.iter().any(|(_, own)| *own == id)
@@ -190,6 +201,19 @@ impl Survey<'_> {
         roster.list.members = list.members;
         self.add_endpoints(&mut roster).await;
         roster
+    }
+
+    /// A client of the user for each endpoint in the roster's cluster.
+    pub(crate) fn endpoint_clients(&self, roster: &Roster) -> Vec<Client> {
+        // A load balancer could pass a new connection to a server with another member list.
+        if self.endpoints.len() == 1 {
+            return vec![self.clients.user.clone()];
+        }
+        let routes = self.endpoint_routes().into_iter();
+        routes
+            .filter(|route| roster.is_identified(route.url()))
+            .filter_map(|route| Some(self.clients_at(&route).ok()?.user))
+            .collect()
     }
 
     async fn add_endpoints(&self, roster: &mut Roster) {

@@ -13,7 +13,7 @@ use varve_diagnosis::failure::{Cause, Failure};
 
 use crate::admit::{Admission, server_id};
 use crate::clients::Clients;
-use crate::probe::{self, proves_quorum, request_failure};
+use crate::probe::{self, proves_quorum_of, request_failure};
 use crate::roster::Roster;
 use crate::survey::Survey;
 use crate::twins::Process;
@@ -338,8 +338,8 @@ impl<'a> Server<'a> {
     async fn recheck(&self, view: &mut View) {
         if view.claims.leader != 0 {
             let clients = self.clients().await;
-            let read = clients.request(|client| async move { client.get("health").await });
-            view.has_quorum = proves_quorum(read.await.err());
+            let read = clients.request(probe::read).await;
+            view.has_quorum = proves_quorum_of(view.claims.member_id, read);
         }
         let again = self.view().await.ok();
         let again = again.filter(|again| again.claims == view.claims);

@@ -9,16 +9,20 @@ use crate::probe::{Timeouts, connect};
 use crate::route::Route;
 use crate::transport::Transport;
 
+/// A random choice among five members misses one this often less than once in a thousand times.
+pub const MAX_ATTEMPTS: u32 = 32;
+
 /// How the endpoints and the client URLs are used.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Preference {
-    /// An endpoint may be a load balancer, so a member's status comes from its client URL if that is not a loopback URL
-    /// and shows no sign of another server.
+    /// An endpoint may be a load balancer, so a member's status comes from its client URL if that is known to lead
+    /// to the same cluster.
     ClientUrl,
     /// For reports about the keys' history. Behind a tunnel, [`Survey::ask`] also skips the loopback URLs that several
     /// members share.
     Endpoint,
-    /// The first endpoint is the clients' existing connection, and the only route to its member.
+    /// The first endpoint is the clients' existing connection. Its member's client URL is used only if the metrics are
+    /// unavailable there.
     Connection,
 }
 

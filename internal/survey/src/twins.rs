@@ -2,8 +2,9 @@
 //!
 //! Behind a tunnel, the members' client URLs may lead to a twin. The start time of the endpoint's process proves or
 //! disproves that. If it is unknown, reads proceed, because a member without quorum can offer no other proof. A change
-//! requires that an entry committed through the endpoints arrives at a client URL.
-use futures_util::future::join_all;
+//! requires that an entry committed through the endpoints arrives at a client URL, and that its member
+//! has not formed a cluster of its own.
+use futures_util::future::{join_all, select_ok};
 use varve_client::Client;
 use varve_client::proto::etcdserverpb::{AlarmRequest, StatusRequest};
 use varve_diagnosis::Metrics;
@@ -14,9 +15,11 @@ use crate::probe::proves_quorum;
 use crate::roster::{Comparison, Roster};
 use crate::route::Route;
 use crate::survey::Survey;
-use crate::urls::{address, is_in_process, is_local, own_urls};
+use crate::urls::{is_in_process, is_local, normalized, own_urls};
 
 const UNCONFIRMED: &str = "no client URL is confirmed to lead to the endpoint's cluster rather than a clone with the same IDs; add it to --endpoints";
+/// A load balancer or a gRPC proxy may return the commit index of a follower that is a moment behind.
+const LOG_ROUNDS: usize = 8;
 
 /// One run of a member's process.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +54,8 @@ pub(crate) fn twin() -> Failure {
 
 /// Whether `endpoint` is one of a member's `urls`, and no tunnel. A tunnel can have the port of a loopback URL.
 fn is_direct(endpoint: &str, urls: &[&String]) -> bool {
-    urls.iter().any(|url| address(url) == address(endpoint))
+    urls.iter()
+        .any(|url| normalized(url) == normalized(endpoint))
         && (!is_local(endpoint) || urls.iter().all(|url| is_local(url)))
 }
 
@@ -67,6 +71,9 @@ impl Survey<'_> {
         spare: &Client,
     ) -> Result<Route, Failure> {
         let route = self.admit(url, roster).await?;
+        if !self.is_endpoint(url) {
+            Box::pin(self.check_leader(&route, roster)).await?;
+        }
         let check = || Box::pin(self.shares_log(roster, spare));
         if route.is_confirmed() || *roster.shares_log.get_or_init(check).await {
             return Ok(Route::admitted(url, true));
@@ -97,8 +104,10 @@ impl Survey<'_> {
             }
         }
         let all = join_all(comparisons).await;
+        // The built-in console uses the client URLs from its member's own host.
+        let is_built_in = self.endpoints.iter().any(|it| is_in_process(it));
         Comparison {
-            is_confirmed: all.iter().any(|it| it.is_confirmed),
+            is_confirmed: is_built_in || all.iter().any(|it| it.is_confirmed),
             has_twin: all.iter().any(|it| it.has_twin),
             reaches_loopback: all.iter().any(|it| it.reaches_loopback),
         }
@@ -146,6 +155,9 @@ impl Survey<'_> {
 
     /// Whether any voter's client URL follows the endpoints' log. The URLs take turns, because a login advances the log.
     async fn shares_log(&self, roster: &Roster, spare: &Client) -> bool {
+        let Some(ours) = any_with_quorum(self.endpoint_clients(roster)).await else {
+            return false;
+        };
         let members = &roster.list.members;
         for member in members.iter().filter(|it| !it.is_learner) {
             let urls = own_urls(member, members, self.transport.requires_tls());
@@ -153,7 +165,7 @@ impl Survey<'_> {
                 if !self.is_endpoint(url)
                     && let Ok(route) = self.admit(url, roster).await
                     && let Ok(theirs) = route.client(spare)
-                    && Box::pin(follows(&theirs, &self.clients.user)).await == Some(true)
+                    && Box::pin(follows(&theirs, &ours)).await == Some(true)
                 {
                     return true;
                 }
@@ -163,15 +175,31 @@ impl Survey<'_> {
     }
 }
 
-/// Commits an entry through `ours`. Returns whether the commit index at `theirs` advances to it, without passing ours.
+/// The first client to serve a linearizable read. An endpoint may lead to a partitioned member.
+async fn any_with_quorum(clients: Vec<Client>) -> Option<Client> {
+    if clients.is_empty() {
+        return None;
+    }
+    let reads = clients.into_iter().map(|client| {
+        Box::pin(async move { commit_index(&client).await.map(|_| client).ok_or(()) })
+    });
+    Some(select_ok(reads).await.ok()?.0)
+}
+
+/// Commits entries through `ours`. Returns whether the commit index at `theirs` advances to one, without passing ours.
 async fn follows(theirs: &Client, ours: &Client) -> Option<bool> {
-    let before = commit_index(theirs).await?;
-    // Listing the alarms takes an entry, changes nothing, and works during a NOSPACE alarm.
-    Box::pin(ours.alarm(AlarmRequest::default())).await.ok()?;
-    let entry = commit_index(ours).await?;
-    let after = commit_index(theirs).await?;
-    let latest = commit_index(ours).await?;
-    Some(before < entry && (entry..=latest).contains(&after))
+    for _ in 0..LOG_ROUNDS {
+        let before = commit_index(theirs).await?;
+        // Listing the alarms takes an entry, changes nothing, and works during a NOSPACE alarm.
+        Box::pin(ours.alarm(AlarmRequest::default())).await.ok()?;
+        let entry = commit_index(ours).await?;
+        let after = commit_index(theirs).await?;
+        let latest = commit_index(ours).await?;
+        if before < entry && (entry..=latest).contains(&after) {
+            return Some(true);
+        }
+    }
+    Some(false)
 }
 
 /// The commit index after a linearizable read, which makes a follower catch up.

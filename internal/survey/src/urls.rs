@@ -55,7 +55,8 @@ pub(crate) fn own_urls<'a>(
     Ok(if own.is_empty() { shared } else { own })
 }
 
-fn normalized(url: &str) -> String {
+/// The address of a URL, with one spelling for the names of this host.
+pub(crate) fn normalized(url: &str) -> String {
     let address = address(url);
     match address.rsplit_once(':') {
         Some(("localhost" | "0.0.0.0" | "[::]" | "[::1]", port)) => format!("127.0.0.1:{port}"),

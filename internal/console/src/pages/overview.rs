@@ -98,7 +98,9 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
     let mut seen = Box::pin(survey.members(&list)).await;
     seen.sort_by_cached_key(Seen::name);
     let examined: Vec<_> = seen.iter().map(Seen::examined).collect();
-    let issues = issues(&findings(visit, &examined).await?, &seen);
+    let mut findings = findings(visit, &examined).await?;
+    findings.extend(Seen::unconfirmed(&seen).map(|it| it.finding()));
+    let issues = issues(&findings, &seen);
     let mut replication = replication(&examined);
     replication.retain(|finding| finding.weight == Weight::Good);
     let newest = seen.iter().filter_map(|member| member.status.as_ref().ok());
@@ -109,7 +111,9 @@ pub(crate) async fn show(site: &Site, visit: &Visit) -> Shown {
         id => list.header.is_some_and(|header| header.member_id == id),
     };
     // Behind a load balancer, the charts' samples may come from any member.
-    let here = seen.iter().find(|it| is_here(it));
+    let here = seen
+        .iter()
+        .find(|it| is_here(it) && transport.is_connected(&it.url));
     let here = here.filter(|it| it.reply.is_ok() && !it.has_shared_url(&list));
     let overview = Overview {
         frame: site.frame(visit, Place::Overview, "Overview"),

@@ -93,7 +93,7 @@ impl Doctor {
         };
         findings.extend(diagnose(&examined, alarms.as_deref().ok(), space.as_ref()));
         findings.extend(clusters::unchecked(&servers, &seen));
-        findings.extend(clusters::unconfirmed(&seen));
+        findings.extend(Seen::unconfirmed(&seen).map(|it| it.finding()));
         findings.extend(seen.iter().filter_map(bypassed));
         let mut report = Report::new(findings, &examined);
         match alarms {

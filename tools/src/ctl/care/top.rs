@@ -103,9 +103,11 @@ async fn look(survey: &Survey<'_>) -> Result<Look, Failure> {
     let added = roster.add(checked(&survey.clients.user, survey.list().await)?);
     added.map_err(|error| failure("an endpoint", error))?;
     let warning = |text| line(&format!("Warning: {text}")) + "\n";
+    let seen = survey.members(&roster.list).await;
+    let unconfirmed = Seen::unconfirmed(&seen).map(|it| it.to_string());
     Ok(Look {
-        warnings: roster.warnings().map(warning).collect(),
-        seen: survey.members(&roster.list).await,
+        warnings: roster.warnings().chain(unconfirmed).map(warning).collect(),
+        seen,
         at: Instant::now(),
     })
 }

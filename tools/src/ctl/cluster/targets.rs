@@ -3,12 +3,12 @@ use futures_util::future::join_all;
 use varve_client::proto::etcdserverpb::MemberListRequest;
 use varve_client::{Client, Code, Error, Method, Status};
 use varve_diagnosis::failure::{Cause, plain};
-use varve_survey::Roster;
+use varve_survey::{Roster, Unconfirmed};
 
 use crate::ctl::context::{Context, report_unreachable};
 use crate::ctl::failure::{Failure, TIMEOUT_HINT, words};
 use crate::ctl::http::Http;
-use crate::ctl::output::tell;
+use crate::ctl::output::{tell, text};
 
 /// Needs no credentials, and does no work.
 const PING: Method = Method::once("/grpc.health.v1.Health/Check");
@@ -33,6 +33,8 @@ pub(super) struct Outcome<T> {
     pub(super) response: Result<T, Error>,
     /// The connection error, if no server was reached.
     pub(super) unreachable: Option<Status>,
+    /// Whether the URL may lead to a clone.
+    is_unconfirmed: bool,
 }
 
 impl<T> Outcome<T> {
@@ -40,6 +42,7 @@ impl<T> Outcome<T> {
         Self {
             response: Err(error),
             unreachable,
+            is_unconfirmed: false,
         }
     }
 }
@@ -103,8 +106,12 @@ impl<'a> Targets<'a> {
             return Ok(Outcome::failed(error, None));
         }
         let context = self.context;
-        let client = match self.cluster.as_ref().filter(|_| !context.is_endpoint(url)) {
-            None => context.at_endpoint(&self.client, url)?,
+        let (client, is_unconfirmed) = match self
+            .cluster
+            .as_ref()
+            .filter(|_| !context.is_endpoint(url))
+        {
+            None => (context.at_endpoint(&self.client, url)?, false),
             Some((http, roster)) => {
                 let survey = context.survey(&self.client, http)?;
                 // As in etcdctl, a member that is down has until the timeout to come back.
@@ -120,7 +127,7 @@ impl<'a> Targets<'a> {
                     Effect::Change => survey.admit_change(url, roster, &context.client()?).await,
                 };
                 match verdict {
-                    Ok(route) => route.client(&self.client)?,
+                    Ok(route) => (route.client(&self.client)?, roster.warns_of(&route)),
                     Err(why) => {
                         let code = match why.cause {
                             Cause::TimedOut => Code::DeadlineExceeded,
@@ -135,10 +142,11 @@ impl<'a> Targets<'a> {
         Ok(Outcome {
             response: Box::pin(request(client.clone())).await,
             unreachable: client.unreachable(),
+            is_unconfirmed,
         })
     }
 
-    /// Sends a read-only `request` to all URLs concurrently. Prints which ones were unreachable, and why.
+    /// Sends a read-only `request` to all URLs concurrently. Prints which ones were unreachable or unconfirmed.
     pub(super) async fn ask_all<T>(
         &self,
         request: impl AsyncFn(Client) -> Result<T, Error>,
@@ -149,12 +157,16 @@ impl<'a> Targets<'a> {
                 .map(|url| self.ask(url, Effect::Read, &request)),
         )
         .await;
-        let mut responses = Vec::new();
+        let (mut responses, mut unconfirmed) = (Vec::new(), Vec::new());
         for (url, outcome) in self.urls.iter().zip(outcomes) {
             let Outcome {
                 response,
                 unreachable,
+                is_unconfirmed,
             } = outcome?;
+            if is_unconfirmed && response.is_ok() {
+                unconfirmed.push(url.clone());
+            }
             if let Some(reason) = unreachable {
                 tell(format_args!("failed to connect to {url}: {reason}"))?;
             } else if !self.context.global.user.is_empty()
@@ -163,6 +175,9 @@ impl<'a> Targets<'a> {
                 tell(format_args!("no response from {url}: {TIMEOUT_HINT}"))?;
             }
             responses.push((url.clone(), response));
+        }
+        if let Some(warning) = Unconfirmed::new(unconfirmed) {
+            tell(text::line(&format!("Warning: {warning}")))?;
         }
         Ok(responses)
     }

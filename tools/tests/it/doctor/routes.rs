@@ -176,6 +176,8 @@ fn a_defragmentation_needs_proof_that_a_url_leads_to_no_clone() {
         run.code == Some(1) && run.out.is_empty() && run.err.contains("rather than a clone"),
         "{run:?}"
     );
+    let run = ctl.run(&["endpoint", "status", "--cluster"]);
+    assert!(run.err.contains("identified only by their IDs"), "{run:?}");
     *target.lock() = a.client_addr().unwrap();
     ctl.good(&["defrag", "--cluster"]);
 }
@@ -369,4 +371,82 @@ fn every_tool_reports_a_second_url_that_leads_to_another_cluster() {
         let run = ctl.run(args);
         assert!(run.out.contains("leads to a different cluster"), "{run:?}");
     }
+}
+
+fn ready_cluster(size: usize) -> Vec<Server> {
+    let servers = builder().start_cluster(size).unwrap();
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+    servers
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_proxy_of_several_members_may_be_addressed_by_another_name() {
+    let (servers, dir) = (ready_cluster(2), tempfile::tempdir().unwrap());
+    at(&servers[..1]).enable_auth("app");
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let advertised = listener.local_addr().unwrap();
+    let proxy = format!("{}:{CLIENT_PORT}", loopback_address());
+    let backends = format!("{},{}", endpoint(&servers[0]), endpoint(&servers[1]));
+    let mut command = Command::new(program("varve"));
+    command.args(["grpc-proxy", "start", "--endpoints", &backends]);
+    command.args(["--listen-addr", &proxy]);
+    command.args(["--advertise-client-url", &advertised.to_string()]);
+    let _process = Process::spawn(command.current_dir(&dir), dir.path().join("log")).unwrap();
+    wait_for("the proxy", || {
+        (Ctl::at(&proxy).user("root").run(&["get", "key"]).code == Some(0)).then_some(())
+    });
+    relay(listener, std::iter::repeat(proxy.parse().unwrap()));
+
+    let root = Ctl::at(&format!("localhost:{}", advertised.port())).user("root");
+    for _ in 0..3 {
+        root.good(&["defrag", "--cluster"]);
+        let run = root.run(&["endpoint", "status", "--cluster"]);
+        assert!(run.code == Some(0) && run.err.is_empty(), "{run:?}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn members_behind_a_load_balancer_are_examined_at_their_client_urls() {
+    let ((listener, url), servers) = (listen(), ready_cluster(2));
+    let addresses = [0, 1].map(|seat| servers[seat].client_addr().unwrap());
+    relay(listener, addresses.into_iter().cycle());
+    let ctl = Ctl::at(&url);
+    for _ in 0..2 {
+        let top = ctl.run(&TOP);
+        assert!(top.code == Some(0) && top.err.is_empty(), "{top:?}");
+        assert!(!top.out.contains("another member"), "{top:?}");
+        let doctor = ctl.run(&["doctor"]).out;
+        assert!(doctor.contains("2 members have the same data"), "{doctor}");
+        assert!(!doctor.contains("another member"), "{doctor}");
+    }
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
+fn a_member_that_was_forced_into_its_own_cluster_is_not_defragmented() {
+    let servers = ready_cluster(3);
+    let [a, b, c] = [0, 1, 2].map(|seat| servers[seat].to_builder());
+    for server in servers {
+        server.shutdown().unwrap();
+    }
+    // Its former peers cannot reach it.
+    let peer_url = format!("http://{}:{PEER_PORT}", loopback_address());
+    let c = c.flag("listen-peer-urls", peer_url);
+    let forced = start(c.flag("force-new-cluster", true));
+    let servers = [a, b].map(|it| it.start().unwrap());
+    for server in &servers {
+        server.wait_ready(TIMEOUT).unwrap();
+    }
+
+    let (ctl, reason) = (at(&servers[..1]), "the same IDs and its own leader");
+    let run = ctl.run(&["defrag", "--cluster"]);
+    assert_eq!(run.out.matches("Finished").count(), 2, "{run:?}");
+    assert!(run.code == Some(1) && run.err.contains(reason), "{run:?}");
+    assert!(run.err.contains(&endpoint(&forced)), "{run:?}");
+    let top = ctl.run(&TOP);
+    assert_eq!(top.out.matches(reason).count(), 1, "{top:?}");
 }

@@ -66,21 +66,6 @@ pub(super) fn unchecked(servers: &Servers, seen: &[Seen]) -> Vec<Finding> {
     findings
 }
 
-/// Names the members that were examined at a URL that may lead to a clone of the endpoints' cluster.
-pub(super) fn unconfirmed(seen: &[Seen]) -> Option<Finding> {
-    let is_unconfirmed = |it: &&Seen| {
-        it.status.is_ok() && it.route.as_ref().is_some_and(|route| !route.is_confirmed())
-    };
-    let names: Vec<_> = seen.iter().filter(is_unconfirmed).map(Seen::name).collect();
-    (!names.is_empty()).then(|| {
-        Finding::note(
-            format!("Identified only by their IDs: {}", names.join(", ")),
-            "No endpoint could be compared with its member's client URL, and a clone of the cluster would have the same IDs.",
-        )
-        .step("If the endpoint is a tunnel, list every member in --endpoints.")
-    })
-}
-
 fn explain(conflict: Conflict, a: &str, b: &str) -> String {
     const CAUSE: &str = "The cluster ID is the same, as after --force-new-cluster, a restore or a copy of a data directory.";
     match conflict {

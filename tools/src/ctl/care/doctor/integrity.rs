@@ -3,10 +3,10 @@ use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
 use varve_client::Client;
-use varve_client::proto::etcdserverpb::{HashKvRequest, ResponseHeader};
+use varve_client::proto::etcdserverpb::{HashKvRequest, ResponseHeader, StatusRequest};
 use varve_diagnosis::Finding;
 use varve_diagnosis::remedy::Remedy;
-use varve_survey::Seen;
+use varve_survey::{MAX_ATTEMPTS, Seen};
 
 use super::report::Report;
 use crate::ctl::failure::words;
@@ -21,7 +21,9 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, repo
         return;
     };
     let responses = join_all(voters.iter().map(|member| async move {
-        let client = member.client(client).ok_or("it has no usable URL")?;
+        let client = connect(member, client)
+            .await
+            .ok_or("it has no usable URL")?;
         let response = client.hash_kv(HashKvRequest { revision }).await;
         response.map_err(|error| words(&error))
     }))
@@ -30,10 +32,8 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, repo
     // Hashes are comparable only at the same compact revision.
     let mut groups: BTreeMap<i64, BTreeMap<u32, Vec<String>>> = BTreeMap::new();
     for (member, response) in voters.iter().zip(responses) {
-        // A gRPC proxy lists itself without an ID.
-        let is_other = |header: ResponseHeader| ![0, header.member_id].contains(&member.member.id);
         match response {
-            Ok(response) if response.header.is_some_and(is_other) => report.add(
+            Ok(response) if is_other(member, response.header) => report.add(
                 Finding::bad(
                     format!("Member {}: data not compared", member.name()),
                     format!("{} led to another member.", member.url),
@@ -69,6 +69,23 @@ pub(super) async fn judge(client: &Client, seen: &[Seen], has_quorum: bool, repo
             has_quorum,
         ));
     }
+}
+
+/// Whether another member has sent a response. A gRPC proxy lists itself without an ID.
+fn is_other(member: &Seen, header: Option<ResponseHeader>) -> bool {
+    header.is_some_and(|it| ![0, it.member_id].contains(&member.member.id))
+}
+
+/// Reconnects while a load balancer passes the connection to another member.
+async fn connect(member: &Seen, client: &Client) -> Option<Client> {
+    for _ in 1..MAX_ATTEMPTS {
+        let client = member.client(client)?;
+        let status = Box::pin(client.status(StatusRequest {})).await;
+        if !status.is_ok_and(|it| is_other(member, it.header)) {
+            return Some(client);
+        }
+    }
+    member.client(client)
 }
 
 /// `groups` has the names of the members with each hash.
