@@ -1,5 +1,4 @@
 //! One slip of the operator, under default settings, loses no acknowledged write.
-use super::damage;
 use crate::check::Checked;
 use crate::cluster::slot::initial_cluster;
 use crate::cluster::world::{World, failure};
@@ -80,10 +79,8 @@ impl World<'_> {
         }
         self.force_alone(first)?;
         self.require_health(&[first])?;
-        let slot = self.slot_mut(second);
-        (slot.flags.force_new_cluster, slot.is_touched) = (true, true);
-        damage::remove(&slot.fs, "/data/member/forced".as_ref());
-        self.start(second)?;
+        self.slot_mut(second).is_touched = true;
+        self.force_alone(second)?;
         if self.member(second).is_some() {
             return Err(failure(
                 second,
