@@ -403,6 +403,11 @@ pub(super) fn stored(mut kv: KeyValue) -> Stored {
     }
 }
 
+/// Whether a row only holds the revision of a bump.
+fn is_bump(value: &[u8]) -> bool {
+    value.is_empty()
+}
+
 /// What a revision changed, in order: its rows.
 fn changes(store: &Store, revision: i64) -> Result<Vec<Event>, Violation> {
     let bound = |revision: i64| Bytes::copy_from_slice(&revision.to_be_bytes());
@@ -413,6 +418,9 @@ fn changes(store: &Store, revision: i64) -> Result<Vec<Event>, Violation> {
         .map_err(unreadable)?;
     let mut events = Vec::new();
     while let Some((key, value)) = scan.next().map_err(unreadable)? {
+        if is_bump(&value) {
+            continue;
+        }
         let row = RowKey::decode(&key).map_err(unreadable)?;
         let stored = stored(KeyValue::decode(value).map_err(unreadable)?);
         events.push(if row.tombstone {
@@ -438,8 +446,7 @@ fn unchanged_until(store: &Store, revision: i64) -> Result<i64, Violation> {
         .scan(schema::KEY, &rows, Direction::Forward)
         .map_err(unreadable)?;
     while let Some((key, value)) = scan.next().map_err(unreadable)? {
-        // A bump's row is empty.
-        if !value.is_empty() {
+        if !is_bump(&value) {
             return Ok(RowKey::decode(&key).map_err(unreadable)?.revision.main - 1);
         }
     }
