@@ -435,6 +435,11 @@ impl World<'_> {
             self.inflict(clone, FlipValue, &SimFs::new())?;
         }
         self.serve(3)?;
+        // A bump leaves a gap in the WAL, for which the source would reject that WAL even without a fingerprint.
+        let (is_bumped, bump) = (self.rng.chance(500), self.slot(clone).flags.bump_revision);
+        if !is_bumped {
+            self.slot_mut(clone).flags.bump_revision = Some(0);
+        }
         self.force_alone(clone)?;
         self.serve(20)?;
         self.run_until(100 * TICK, |world| {
@@ -448,11 +453,12 @@ impl World<'_> {
         }
         self.await_health(&[clone])?;
         self.serve(10)?;
-        if self.rng.chance(500) {
+        if !is_bumped || self.rng.chance(500) {
             self.start_with_wal_of(id, clone)?;
         }
         self.stop(clone);
-        self.slot_mut(clone).standing = Standing::Gone;
+        let slot = self.slot_mut(clone);
+        (slot.standing, slot.flags.bump_revision) = (Standing::Gone, bump);
         self.restore_health(false)
     }
 }
