@@ -41,7 +41,7 @@ macro_rules! bugs {
 bugs! {
     an_index_committed_apart_from_its_data: IndexApart, Faults, 3, "atomicity:";
     a_snapshot_sent_before_its_commit: SnapshotBeforeCommit, Faults, 17, "atomicity:";
-    a_log_released_before_the_database_is_durable: LogReleasedEarly, Faults, 48, "could not open its intact files";
+    a_log_released_before_the_database_is_durable: LogReleasedEarly, Faults, 65, "could not open its intact files";
     a_lease_revoked_by_an_old_leader: RevokedByOldLeader, Faults, 70, "leases:";
     a_response_before_the_commit: AnsweredBeforeCommit, Faults, 0, "";
     a_forgotten_downgrade: ForgottenDowngrade, Faults, 35, "downgrades:";
@@ -66,7 +66,7 @@ bugs! {
     progress_that_passes_an_event: ProgressPassesEvent, Faults, 66, "progress was reported";
     a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 220, "is in the index but not in the backend";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
-    a_repeated_force: ForceRepeated, Recovery, 75, "intact files: permanently removed";
+    a_repeated_force: ForceRepeated, Recovery, 77, "was forced again";
     a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 20, "state machine safety:";
     a_force_beside_the_member_that_removed_it: ForceBesideRemover, Recovery, 9, "forced beside the member";
     a_force_that_keeps_the_revision: ForceKeepsRevision, Recovery, 9, "can repeat a revision";
@@ -79,7 +79,7 @@ bugs! {
     a_promotion_that_skips_the_tail: PromotionSkipsTail, Recovery, 62, "different content";
     a_recovery_that_repeats_revisions: RevisionRepeated, Recovery, 62, "repeats revisions";
     a_promoted_standby_taken_for_a_peer: PromotedPeerIsOwn, Recovery, 355, "not healthy";
-    a_wal_of_another_history: FingerprintIgnored, Recovery, 25, "state machine safety:";
+    a_wal_of_another_history: FingerprintIgnored, Recovery, 43, "state machine safety:";
     a_join_that_restarts_as_a_bootstrap: JoinForgotten, Recovery, 13, "has revision 1";
     an_old_member_that_joins_a_restored_cluster: OldMemberAdmitted, Recovery, 17, "keeps running beside";
     a_founder_that_does_not_listen: SoleVoterStartsAtOnce, Recovery, 4, "starts a second cluster";
@@ -92,7 +92,7 @@ bugs! {
     a_join_that_is_recorded_late: JoinRecordedLate, Recovery, 1, "not healthy";
     a_promotion_of_an_operators_learner: AddedLearnerPromoted, Recovery, 1, "promoted itself";
     a_removed_joiner_that_returns: RemovedJoinerReturns, Recovery, 1, "is back after its removal";
-    a_leftover_that_undoes_a_repeated_restore: LeftoverAdopted, Recovery, 5, "repeats the revisions of an earlier restore";
+    a_leftover_that_undoes_a_repeated_restore: LeftoverAdopted, Recovery, 68, "repeats the revisions of an earlier restore";
     a_follower_that_is_not_pinned: FollowForgotten, Recovery, 13, "without the recovered member";
     members_restored_to_different_points: ClusterIdIgnoresPoint, Archive, 3, "state machine safety:";
     a_stale_claim_of_a_partitioned_member: UnconfirmedHeartbeat, Archive, 6, "claims an age";

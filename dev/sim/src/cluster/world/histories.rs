@@ -141,6 +141,15 @@ impl World<'_> {
         }
     }
 
+    /// Names the cause if a start has left its history by removing the other members. Only a fork's first start may do that.
+    pub(super) fn blame_repeated_force(&self, id: u64, mut violation: Violation) -> Violation {
+        let is_alone = (self.member(id)).is_some_and(|it| it.member_ids() == [it.ids().1]);
+        if is_alone && self.slot(id).flags.force_new_cluster && self.ledger(id).last() > 0 {
+            violation.what = format!("{id} was forced again: {}", violation.what);
+        }
+        violation
+    }
+
     pub(super) fn check_histories(&mut self) -> Checked {
         self.abandon_requests(|_| true);
         let mut watches: Vec<_> = self

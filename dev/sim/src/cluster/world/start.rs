@@ -83,7 +83,8 @@ impl World<'_> {
             return Err(failure(id, what));
         }
         self.slot_mut(id).running = Some(running);
-        self.check_witness(id)?;
+        self.check_witness(id)
+            .map_err(|violation| self.blame_repeated_force(id, violation))?;
         match (result, own_id) {
             _ if self.slot(id).fs.is_crashed() => self.fail_disk(id),
             (Ok(()), None) => self.start_after(id, ROUND),
