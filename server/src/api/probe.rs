@@ -69,6 +69,8 @@ impl Probe for CoreProbe {
         awaits_auth.set(i64::from(core.awaits_auth().is_some()));
         let v2_open = &core.metrics().faults().v2_open;
         v2_open.set(i64::from(v2::is_open(core)));
+        let v2_open_in_etcd = &core.metrics().faults().v2_open_in_etcd;
+        v2_open_in_etcd.set(i64::from(v2::is_open_in_etcd(core)));
         let reserve_active = &core.metrics().quota().reserve_active;
         reserve_active.set(i64::from(core.is_reserve_active()));
         Sample {

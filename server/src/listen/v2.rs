@@ -42,7 +42,13 @@ pub(super) fn serves(path: &str) -> bool {
 
 /// Whether the member serves its v2 keys to anyone, although authentication is enabled.
 pub(crate) fn is_open(core: &Arc<Core>) -> bool {
-    core.config().enable_v2 && Users::new(Arc::clone(core)).admit_strangers()
+    core.config().enable_v2 && core.config().required_auth.is_none() && is_open_in_etcd(core)
+}
+
+/// Whether an etcd member of this cluster with `--enable-v2` would do so.
+pub(crate) fn is_open_in_etcd(core: &Arc<Core>) -> bool {
+    let users = Users::new(Arc::clone(core));
+    users.are_needed() && users.admit_strangers_in_etcd()
 }
 
 /// The v2 API of one member.

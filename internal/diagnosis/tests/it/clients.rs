@@ -55,9 +55,22 @@ fn members_that_wait_for_authentication_are_named() {
 
 #[test]
 fn members_with_open_v2_keys_are_named() {
-    let metrics = ["varve_server_v2_open 0", "varve_server_v2_open 1", ""];
-    let mut found = findings(metrics, [Some(1); 3]);
-    found.retain(|it| it.what.contains("v2 keys"));
-    assert!(found.len() == 1 && found[0].weight == Note, "{found:#?}");
-    assert!(found[0].what.ends_with(": m2"), "{found:#?}");
+    let strict = "varve_server_v2_open 0\nvarve_server_v2_open_in_etcd 1";
+    let [old, new] = ["3.4.23", "3.6.0"]
+        .map(|version| format!("etcd_server_version{{server_version=\"{version}\"}} 1"));
+    let closed = "varve_server_v2_open 0";
+    for (metrics, expected) in [
+        ([closed, "varve_server_v2_open 1", ""], &["m2"][..]),
+        ([strict, &old, &new], &["m2 (if it has --enable-v2)"]),
+        ([strict; 3], &[]),
+        ([closed, &old, &old], &[]),
+    ] {
+        let mut found = findings(metrics, [Some(1); 3]);
+        found.retain(|it| it.weight == Note);
+        let names = found
+            .iter()
+            .filter_map(|it| it.what.split_once("v2 keys on: "));
+        let names: Vec<_> = names.map(|(_, names)| names).collect();
+        assert_eq!(names, expected, "{found:#?}");
+    }
 }

@@ -47,7 +47,8 @@ pub(super) fn check(config: &mut Config, offline: bool, report: &mut Report) -> 
     // Only a replay of the WAL would show whether v2 authentication is enabled.
     if let Some(required) = config.required_auth.as_ref().filter(|_| config.enable_v2) {
         report.warning(format!(
-            "because of {}, only root can use v2 keys unless v2 authentication is enabled: enable it, or remove the setting",
+            "because of {}, v2 clients need root's password or, if v2 authentication is enabled, a role's permission other than \
+             the guest's default /*; check that they have it, or remove the setting",
             required.setting()
         ));
     }

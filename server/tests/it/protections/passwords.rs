@@ -180,20 +180,27 @@ fn assert_only_root_opens_v2(
         assert_eq!(call(method, path, right, body).0, status, "{path}");
     }
 
-    // The guest role counts only once the operator has narrowed it.
+    // An etcd member would apply the stored role.
+    let (status, text) = call("GET", "/v2/auth/roles/guest", right, "");
+    assert!(status == 200 && !text.contains('*'), "{text}");
+
     let change_guest = |change: &str| {
         let body = format!(r#"{{"role":"guest",{change}}}"#);
         assert_eq!(call("PUT", "/v2/auth/roles/guest", right, &body).0, 200);
     };
-    change_guest(r#""grant":{"kv":{"read":["/a"]}}"#);
-    let (status, text) = call("GET", "/v2/keys/a", None, "");
-    assert!(
-        status == 401 && text.contains("ETCD_ROOT_PASSWORD, the guest role"),
-        "{text}"
-    );
-    change_guest(r#""revoke":{"kv":{"read":["/*"],"write":["/*"]}}"#);
+    for (verb, method) in [("read", "GET"), ("write", "PUT")] {
+        change_guest(&format!(r#""grant":{{"kv":{{"{verb}":["/*"]}}}}"#));
+        let (status, text) = call(method, "/v2/keys/a?value=2", None, "");
+        assert!(
+            status == 401 && text.contains("ETCD_ROOT_PASSWORD, the guest role"),
+            "{text}"
+        );
+        change_guest(&format!(r#""revoke":{{"kv":{{"{verb}":["/*"]}}}}"#));
+    }
+    change_guest(r#""grant":{"kv":{"read":["*","/*"],"write":["/*","/b"]}}"#);
     assert_eq!(call("GET", "/v2/keys/a", None, "").0, 200);
     assert_eq!(call("PUT", "/v2/keys/a?value=2", None, "").0, 401);
+    assert_eq!(call("PUT", "/v2/keys/b?value=2", None, "").0, 201);
 }
 
 #[test]
@@ -220,6 +227,14 @@ fn roots_certificate_opens_v2_and_the_metrics_show_when_anyone_can() {
         assert!(response.contains(expected), "{request}: {response}");
     };
     let expect_open = |value| call("a", "GET /metrics", "", &format!("_v2_open {value}\n"));
+    let expect_open_in_etcd = |value| {
+        call(
+            "a",
+            "GET /metrics",
+            "",
+            &format!("_v2_open_in_etcd {value}\n"),
+        )
+    };
 
     let server = start("");
     expect_open(0);
@@ -240,15 +255,20 @@ fn roots_certificate_opens_v2_and_the_metrics_show_when_anyone_can() {
     let server = start("ETCD_ENABLE_AUTH=true");
     expect_open(0);
     let v2_root = r#"{"user":"root","password":"x"}"#;
-    for (request, body, status) in [
-        ("GET /v2/keys/k?quorum=true", "", " 200 OK"),
-        ("PUT /v2/auth/users/root", v2_root, " 201 Created"),
-        ("PUT /v2/auth/enable", "", " 200 OK"),
-        ("GET /v2/keys/k", "", " 200 OK"),
+    for (request, body, status, open_in_etcd) in [
+        ("GET /v2/keys/k?quorum=true", "", " 200 OK", 1),
+        ("PUT /v2/auth/users/root", v2_root, " 201 Created", 1),
+        ("PUT /v2/auth/enable", "", " 200 OK", 0),
+        ("GET /v2/keys/k", "", " 200 OK", 0),
     ] {
         call("a", request, body, " 401 Unauthorized");
         call("root", request, body, status);
+        expect_open_in_etcd(open_in_etcd);
     }
+    let grant = r#"{"role":"guest","grant":{"kv":{"read":["/*"]}}}"#;
+    call("root", "PUT /v2/auth/roles/guest", grant, " 200 OK");
+    expect_open_in_etcd(1);
+    expect_open(0);
     drop(server);
 
     // This is the last of doctor's steps.

@@ -2,7 +2,7 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use http::{Method, StatusCode, header};
-use varve_v2store::{Code, Error};
+use varve_v2store::{Code, Entry, Error};
 
 use super::records::{ALL_KEYS, GUEST, ROOT, User};
 use super::users::Users;
@@ -32,48 +32,45 @@ impl Users {
         let writes = ![Method::GET, Method::HEAD].contains(asked.method());
         let (name, roles, recursive) = match self.identify(asked).await {
             Ok(Some(user)) => (user.user, user.roles.unwrap_or_default(), recursive),
-            Ok(None) => {
-                self.check_guest()?;
-                // etcd asks no more of a guest.
-                (String::new(), vec![GUEST.to_owned()], false)
-            }
+            // etcd asks no more of a guest.
+            Ok(None) => (String::new(), vec![GUEST.to_owned()], false),
             Err(Stranger) => (String::new(), Vec::new(), recursive),
         };
-        let mut roles = roles.iter().filter_map(|role| self.role(role).ok());
-        if roles.any(|role| role.permits(key, recursive, writes)) {
-            return Ok(name);
+        let mut cause = REFUSAL.to_owned();
+        for mut role in roles.iter().filter_map(|role| self.role(role).ok()) {
+            // etcd grants this pattern by default, so it does not show that the operator wants to admit strangers.
+            if let Some(required) = &self.core.config().required_auth
+                && role.role == GUEST
+                && role.permits(key, recursive, writes)
+            {
+                role.revoke_all_keys();
+                cause = format!(
+                    "{REFUSAL}: because of {}, the guest role's default pattern {ALL_KEYS} grants nothing",
+                    required.setting()
+                );
+            }
+            if role.permits(key, recursive, writes) {
+                return Ok(name);
+            }
         }
-        Err(Answer::error(&Error::new(Code::Unauthorized, REFUSAL, 0)))
+        let error = Error::new(Code::Unauthorized, cause.as_str(), 0);
+        Err(Answer::error(&error))
     }
 
-    /// Whether either API has authentication, but a caller without a user can read and write every v2 key.
-    pub(in crate::listen::v2) fn admit_strangers(&self) -> bool {
-        if self.core.config().required_auth.is_some() {
-            false
-        } else if self.are_enabled() {
-            self.has_default_guest()
+    /// Whether either API has authentication, but etcd's defaults let a stranger read or write every v2 key.
+    pub(in crate::listen::v2) fn admit_strangers_in_etcd(&self) -> bool {
+        if self.are_enabled() {
+            self.role(GUEST).is_ok_and(|guest| guest.has_all_keys())
         } else {
             self.core.auth().is_enabled()
         }
     }
 
-    fn has_default_guest(&self) -> bool {
-        self.role(GUEST).is_ok_and(|guest| guest.has_all_keys())
-    }
-
-    /// A member that requires authentication ignores etcd's default guest role, which opens all keys to strangers.
-    fn check_guest(&self) -> Result<(), Answer> {
-        if let Some(required) = &self.core.config().required_auth
-            && self.has_default_guest()
-        {
-            let text = format!(
-                "{REFUSAL}: because of {}, the guest role grants nothing while it has its default permissions to read and write {ALL_KEYS}",
-                required.setting()
-            );
-            let error = Error::new(Code::Unauthorized, text.as_str(), 0);
-            return Err(Answer::error(&error));
-        }
-        Ok(())
+    /// Whether this member serves the v2 API, or the store has keys that another member may serve.
+    pub(in crate::listen::v2) fn are_needed(&self) -> bool {
+        let store = self.core.v2().read();
+        let mut keys = store.entry("/1").into_iter().flat_map(Entry::children);
+        self.core.config().enable_v2 || keys.next().is_some()
     }
 
     /// Requires a user with the role `root`, and returns its name. The name is empty while authentication is disabled.

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 pub(super) const ROOT: &str = "root";
 /// The role of those who say no name.
 pub(super) const GUEST: &str = "guest";
-/// The pattern of a new guest role.
+/// The pattern that etcd gives a new guest role.
 pub(super) const ALL_KEYS: &str = "/*";
 
 /// A user, and what a request changes of one.
@@ -94,12 +94,18 @@ impl Role {
         }
     }
 
-    /// Whether the role has the permissions of [`Self::of_all_keys`], whatever others it has.
+    /// Whether the role reads or writes [`ALL_KEYS`].
     pub(super) fn has_all_keys(&self) -> bool {
         let Patterns { read, write } = &self.permissions.kv;
-        [read, write]
-            .into_iter()
-            .all(|patterns| patterns.iter().flatten().any(|it| it == ALL_KEYS))
+        read.iter().chain(write).flatten().any(|it| it == ALL_KEYS)
+    }
+
+    /// Removes [`ALL_KEYS`], and keeps every other pattern.
+    pub(super) fn revoke_all_keys(&mut self) {
+        let Patterns { read, write } = &mut self.permissions.kv;
+        for patterns in [read, write].into_iter().flatten() {
+            patterns.retain(|it| it != ALL_KEYS);
+        }
     }
 
     pub(super) fn changes_permissions(&self) -> bool {

@@ -90,7 +90,12 @@ impl Users {
             return Err(AuthError::refused(StatusCode::CONFLICT, text));
         }
         if self.role_now(GUEST).await.is_err() {
-            self.create_role(Role::of_all_keys(GUEST)).await?;
+            let mut guest = Role::of_all_keys(GUEST);
+            // This member would ignore the pattern, but an etcd member would apply it.
+            if self.core.config().required_auth.is_some() {
+                guest.revoke_all_keys();
+            }
+            self.create_role(guest).await?;
         }
         self.put("enabled", &true, true).await?;
         tracing::info!("enabled v2 authentication");
