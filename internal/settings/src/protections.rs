@@ -69,6 +69,13 @@ pub fn ignored(
             Subject::Setting("listen-client-urls") if has_tls_url(value) => {
                 Protection::Tls(Side::Clients)
             }
+            // Calico and other clients have these two variables for their own certificate.
+            Subject::Setting(name @ ("cert-file" | "key-file"))
+                if is_other
+                    && matches!(&request.source, Source::Variable(it) if *it == variable_of(name)) =>
+            {
+                return None;
+            }
             Subject::Setting("certs-dir") => Protection::Authentication(Side::Clients),
             Subject::Setting("tls-min-version") if value.ends_with('3') => Protection::Tls13,
             Subject::Implied(it) | Subject::Contents(it) if is_other && !is_for_listener(it) => {

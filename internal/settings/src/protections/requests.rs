@@ -21,6 +21,11 @@ const MAX_VAGUE_LETTERS: usize = 4;
 /// Flatcar's unit for etcd always sets this.
 const FLATCAR_ROOTS: (&str, &str) = ("ETCD_SSL_DIR", "/etc/ssl/certs");
 
+/// The global flags of etcdctl. Scripts keep them in variables such as Bitnami's ETCD_EXTRA_AUTH_FLAGS.
+const CLIENT_FLAGS: &str = "auth-jwt-token cacert cert command-timeout debug dial-timeout discovery-srv discovery-srv-name \
+    endpoints hex insecure-discovery insecure-skip-tls-verify insecure-transport keepalive-time keepalive-timeout key \
+    max-recv-bytes max-request-bytes password user write-out";
+
 /// `args` have the form `--name=value`. The last value of a flag counts.
 pub(crate) fn of_flags(args: &[String]) -> Vec<Request> {
     let pairs = args
@@ -60,6 +65,7 @@ pub(crate) fn of_variables(variables: &[(String, String)]) -> Vec<Request> {
         // Any text is a password, even a flag.
         if name == ROOT_PASSWORD
             || is_service_link(rest, value)
+            || has_only_client_flags(value)
             || (&**name, &**value) == FLATCAR_ROOTS
         {
             continue;
@@ -118,17 +124,47 @@ pub fn of_client_variable(name: &str, value: &str) -> Vec<Protection> {
     if is_service_link(name, value) {
         return Vec::new();
     }
-    let arguments = of_arguments(&Source::Variable(name.to_owned()), value).into_iter();
-    let subjects = of_unknown(name, Side::Clients, value).into_iter();
-    let subjects = subjects.chain(arguments.map(|request| request.subject));
-    subjects.filter_map(Subject::protection).collect()
+    let mut subjects = of_unknown(name, Side::Clients, value);
+    for (name, value) in arguments(value) {
+        subjects.extend(of_argument(&name, &value));
+    }
+    subjects
+        .into_iter()
+        .filter_map(Subject::protection)
+        .collect()
 }
 
-/// The requests of the flags in a value. Some units expand a variable such as ETCD_OPTS into arguments.
+/// What the flags in a value ask of a listener. Some units expand a variable such as ETCD_OPTS into arguments.
 fn of_arguments(source: &Source, value: &str) -> Vec<Request> {
+    let mut requests = Vec::new();
+    for (name, value) in arguments(value).iter().filter(|it| !is_client_flag(&it.0)) {
+        let request = |subject| Request::new(source.clone(), subject, value);
+        requests.extend(of_argument(name, value).into_iter().map(request));
+    }
+    requests
+}
+
+fn of_argument(name: &str, value: &str) -> Vec<Subject> {
+    match declaration(name) {
+        Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
+        None => of_unknown(name, Side::Clients, value),
+    }
+}
+
+fn is_client_flag(name: &str) -> bool {
+    CLIENT_FLAGS.split(' ').any(|flag| flag == name)
+}
+
+fn has_only_client_flags(value: &str) -> bool {
+    let arguments = arguments(value);
+    !arguments.is_empty() && arguments.iter().all(|(name, _)| is_client_flag(name))
+}
+
+/// The name and the value of each flag in a value.
+fn arguments(value: &str) -> Vec<(String, String)> {
     let value = value.replace(",--", " --").replace(['"', '\'', '\\'], "");
     let mut words = value.split_whitespace().peekable();
-    let mut requests = Vec::new();
+    let mut arguments = Vec::new();
     while let Some(word) = words.next() {
         let flag = word.strip_prefix("--");
         let Some(flag) = flag.filter(|it| it.starts_with(char::is_alphabetic)) else {
@@ -138,14 +174,9 @@ fn of_arguments(source: &Source, value: &str) -> Vec<Request> {
             let next = words.next_if(|next| !next.starts_with('-'));
             (flag, next.unwrap_or("true"))
         });
-        let subjects = match declaration(name) {
-            Some(setting) => Vec::from_iter(of_setting(&setting.name, value)),
-            None => of_unknown(name, Side::Clients, value),
-        };
-        let request = |subject| Request::new(source.clone(), subject, value);
-        requests.extend(subjects.into_iter().map(request));
+        arguments.push((name.to_owned(), value.to_owned()));
     }
-    requests
+    arguments
 }
 
 /// The request of a setting's own name.

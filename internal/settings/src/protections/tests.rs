@@ -93,6 +93,31 @@ fn the_variables_of_other_programs_ask_for_nothing() {
 }
 
 #[test]
+fn a_clients_flags_and_variables_ask_nothing_of_a_listener() {
+    let flags = open_member();
+    for (value, expected) in [
+        ("--cacert=/x/ca.crt", false),
+        ("--cert /x/a.crt --key /x/a.key --user root:x", false),
+        ("--cacert=/x/ca.crt --client-cert-auth", true),
+    ] {
+        let is_closed = closes(&flags, "ETCD_EXTRA_AUTH_FLAGS", value);
+        assert_eq!(is_closed, expected, "{value}");
+    }
+    assert!(!requests::of_client_variable("OPTS", "--cacert=/x/ca.crt").is_empty());
+
+    for (name, value, expected) in [
+        ("ETCD_CERT_FILE", "/x/a.crt", false),
+        ("ETCD_KEY_FILE", "/x/a.key", false),
+        ("ETCD_CERT_FILE", "/x/server.crt", true),
+        ("ETCD_OPTS", "--cert-file=/x/a.crt", true),
+    ] {
+        let variables = [(name.to_owned(), value.to_owned())];
+        let found = ignored(&variables, &flags, &["/x/a.crt", "/x/a.key"]);
+        assert_eq!(!found.is_empty(), expected, "{name}={value}");
+    }
+}
+
+#[test]
 fn a_generic_word_counts_with_a_value_that_turns_something_on() {
     let flags = open_member();
     for value in ["true", "required", "/etc/a", "a.pem", "SSL"] {
