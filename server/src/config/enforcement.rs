@@ -1,6 +1,7 @@
 //! Checks that a listener or an outgoing connection uses each TLS setting.
 //!
 //! A plaintext URL beside a TLS one is the operator's choice, and is how a running cluster moves to TLS.
+//! That holds only within one list: the URLs for gRPC and those for HTTP each need a TLS URL of their own.
 //! A side without a TLS URL may have TLS settings for dialing or for metrics, but only if all of its listeners are local.
 
 use std::net::IpAddr;
@@ -39,6 +40,11 @@ const CLIENTS: Side = Side {
         "client-cert-allowed-cn",
         "client-cert-allowed-hostname",
     ],
+};
+
+const HTTP_CLIENTS: Side = Side {
+    listen: "listen-client-http-urls",
+    ..CLIENTS
 };
 
 const PEERS: Side = Side {
@@ -125,6 +131,13 @@ fn is_given(flags: &Flags, name: &str) -> bool {
     flags.is_on(name) && !flags.implied.contains(name)
 }
 
+/// Whether the HTTP URLs may serve more than a metrics URL does.
+fn serves_data_over_http(flags: &Flags) -> bool {
+    let mut optional = ["console", "enable-pprof", "enable-v2"].into_iter();
+    !flags.is_off("enable-grpc-gateway")
+        || optional.any(|name| flags.is_on(name) && !flags.is_off(name))
+}
+
 /// A v2 proxy has no peer listener, and also uses the client settings to connect to the members.
 pub(super) fn check(
     flags: &Flags,
@@ -142,13 +155,8 @@ pub(super) fn check(
         CLIENTS.check_authentication(flags, &uses, warnings)?;
         return CLIENTS.check_encryption(flags, &uses);
     }
-    // The default gRPC URL is not a choice of plaintext, so an https URL for HTTP does not excuse it.
-    let is_chosen = has_tls(listening.client) || flags.listen_client_urls.is_some();
-    let http = listening.client_http.iter();
-    let mut client = listening.client.to_vec();
-    client.extend(http.filter(|url| is_chosen || !url.is_secure()).cloned());
     let clients = Uses {
-        urls: &client,
+        urls: listening.client,
         has_metrics: has_tls(listening.metrics)
             && flags.listen_client_urls.is_some()
             && !advertises_plaintext(advertised_client, listening),
@@ -168,6 +176,14 @@ pub(super) fn check(
     PEERS.check_authentication(flags, &peers, warnings)?;
     CLIENTS.check_encryption(flags, &clients)?;
     PEERS.check_encryption(flags, &peers)?;
+    if !listening.client_http.is_empty() && serves_data_over_http(flags) {
+        let http = Uses {
+            urls: listening.client_http,
+            ..clients
+        };
+        HTTP_CLIENTS.check_authentication(flags, &http, warnings)?;
+        HTTP_CLIENTS.check_encryption(flags, &http)?;
+    }
     // Its name suggests the certificate that clients see, but a member only dials with it.
     if is_given(flags, DIAL_CERT) && !clients.needs_certificate() {
         let enforce = format!(

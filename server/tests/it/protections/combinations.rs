@@ -3,6 +3,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::Ipv4Addr;
 
+use varve_syntax::Url;
 use varve_testkit::{ClusterPermit, HttpRequest, loopback_address};
 use varve_tls::directory::MEMBER_HOST;
 
@@ -95,7 +96,9 @@ fn combinations(side: &str, address: Ipv4Addr, tls: &str) -> Vec<Settings> {
     let [cert, key, ca] = ["a.crt", "a.key", "ca.crt"].map(|name| format!("{tls}/{name}"));
     let mut all = Vec::new();
     for (base, source) in SOURCES {
-        for bits in 0..1 << 7 {
+        // The source of the HTTP URLs makes no difference, so one is enough.
+        let may_split = side == "client" && source == Source::Flag;
+        for bits in 0..1 << if may_split { 9 } else { 7 } {
             let [
                 is_https,
                 has_cert,
@@ -104,13 +107,25 @@ fn combinations(side: &str, address: Ipv4Addr, tls: &str) -> Vec<Settings> {
                 has_ca,
                 has_names,
                 has_dir,
+                is_split,
+                is_http_secure,
             ] = std::array::from_fn(|bit| bits >> bit & 1 == 1);
-            if !(has_auth || has_ca || has_names || has_dir) {
+            if !(has_auth || has_ca || has_names || has_dir) || is_http_secure && !is_split {
                 continue;
             }
             let mut writer = Writer::default();
+            if is_split {
+                let scheme = if is_http_secure { "https" } else { "http" };
+                let url = format!("{scheme}://{address}:{CLIENT_PORT}");
+                writer.add(base, "listen-client-http-urls", None, &url);
+            }
+            let grpc_port = if is_split {
+                CLIENT_PORT - 1
+            } else {
+                CLIENT_PORT
+            };
             for (whose, port, advertise) in [
-                ("client", CLIENT_PORT, "advertise-client-urls"),
+                ("client", grpc_port, "advertise-client-urls"),
                 ("peer", PEER_PORT, "initial-advertise-peer-urls"),
             ] {
                 let is_secure = if whose == side { is_https } else { has_dir };
@@ -153,7 +168,7 @@ fn check(side: &str, port: u16) {
             let config = run.config;
             let listener = match side {
                 "client" => (
-                    config.listen_client_urls,
+                    [config.listen_client_urls, config.listen_client_http_urls].concat(),
                     config.client_tls,
                     config.auto_tls,
                 ),
@@ -163,6 +178,7 @@ fn check(side: &str, port: u16) {
                     config.peer_auto_tls,
                 ),
             };
+            assert!(listener.0.iter().all(Url::is_secure), "{settings:#?}");
             distinct.entry(format!("{listener:?}")).or_insert(settings);
         }
     }

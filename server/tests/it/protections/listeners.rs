@@ -93,6 +93,35 @@ fn settings_that_are_enforced_or_ask_for_nothing_start() {
 }
 
 #[test]
+fn grpc_and_http_each_need_an_https_url() {
+    let mtls = format!("{CERT} --trusted-ca-file=ca --client-cert-auth");
+    for tls in [&mtls, CERT, "--auto-tls"] {
+        let words = |grpc: &str, http: &str| {
+            format!(
+                "{tls} --listen-client-urls={grpc}://0.0.0.0:1 --advertise-client-urls={grpc}://127.0.0.1:1 \
+                 --listen-client-http-urls={http}://0.0.0.0:3"
+            )
+        };
+        accepted(&words("https", "https"), "");
+        refused(
+            &words("http", "https"),
+            "",
+            &["--listen-client-urls has no https"],
+        );
+        let plain_http = words("https", "http");
+        let no_gateway = format!("{plain_http} --enable-grpc-gateway=false");
+        accepted(&no_gateway, "");
+        for words in [
+            plain_http,
+            format!("{no_gateway} --enable-v2"),
+            format!("{no_gateway} --console"),
+        ] {
+            refused(&words, "", &["--listen-client-http-urls has no https"]);
+        }
+    }
+}
+
+#[test]
 fn only_an_explicit_switch_exempts_a_side_from_certs_dir() {
     let dir = scratch();
     let own = format!(
