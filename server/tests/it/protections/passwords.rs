@@ -233,7 +233,7 @@ fn roots_certificate_opens_v2_and_the_metrics_show_when_anyone_can() {
             "GET /metrics",
             "",
             &format!("_v2_open_in_etcd {value}\n"),
-        )
+        );
     };
 
     let server = start("");
