@@ -83,7 +83,7 @@ settings! {
         memory_mlock: bool = "false", BOOL, was_experimental();
         /// Defragment at startup if that would reclaim at least this many MiB; 0 = disabled
         bootstrap_defrag_threshold_megabytes: u64 = "0", uint("MIB"), was_experimental();
-        /// Continuously archive writes for point-in-time recovery with varveutl restore. Use an existing directory
+        /// Continuously archive writes for point-in-time recovery with varve recover. Use an existing directory
         /// (file:///DIR) or a bucket (s3://BUCKET/PREFIX, gs://... or az://...; credentials come from AWS_*, GOOGLE_*
         /// or AZURE_* variables). A single-member cluster that has lost its data directory restores from the archive at
         /// startup
