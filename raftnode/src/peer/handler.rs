@@ -58,14 +58,10 @@ impl Peers {
         }
         let mut response = match self.identity().check(request.headers()) {
             Err(text) => {
-                if text == CLUSTER_ID_MISMATCH
-                    && self.watches_foreign()
-                    && let Err(error) = self.foreign_message(request).await
-                {
-                    self.not_received(&error, text)
-                } else {
-                    respond::error(StatusCode::PRECONDITION_FAILED, text)
+                if text == CLUSTER_ID_MISMATCH && self.watches_foreign() {
+                    self.foreign_message(request).await;
                 }
+                respond::error(StatusCode::PRECONDITION_FAILED, text)
             }
             Ok(()) => {
                 self.add_sender(&request);
@@ -76,7 +72,7 @@ impl Peers {
         response
     }
 
-    async fn foreign_message<B>(&self, request: Request<B>) -> Result<(), ReceiveError>
+    async fn foreign_message<B>(&self, request: Request<B>)
     where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
@@ -87,9 +83,8 @@ impl Peers {
             && let Ok(bytes) = body.whole(MAX_MESSAGE_BYTES).await
             && let Ok(message) = Message::decode(bytes)
         {
-            return self.report_foreign(cluster_id, &message);
+            self.report_foreign(cluster_id, &message);
         }
-        Ok(())
     }
 
     async fn message<B>(&self, body: B, remote: Option<IpAddr>) -> Response<PeerBody>

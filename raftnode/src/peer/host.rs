@@ -20,11 +20,8 @@ pub trait PeerHost: Send + Sync + 'static {
         false
     }
 
-    /// Called with a message that is rejected because it comes from the other cluster `cluster_id`. An error replaces
-    /// that rejection.
-    fn report_foreign(&self, _cluster_id: u64, _message: &Message) -> Result<(), ReceiveError> {
-        Ok(())
-    }
+    /// Called with a message that is rejected because it comes from the other cluster `cluster_id`.
+    fn report_foreign(&self, _cluster_id: u64, _message: &Message) {}
 
     /// Called when a peer becomes reachable. Forwarding this to the node speeds up a new cluster's first election.
     fn report_reached(&self, _id: u64) {}

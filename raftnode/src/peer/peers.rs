@@ -349,12 +349,10 @@ impl Peers {
         (self.inner.host.get()).is_some_and(|host| host.watches_foreign())
     }
 
-    pub(crate) fn report_foreign(
-        &self,
-        cluster_id: u64,
-        message: &Message,
-    ) -> Result<(), ReceiveError> {
-        (self.inner.host.get()).map_or(Ok(()), |host| host.report_foreign(cluster_id, message))
+    pub(crate) fn report_foreign(&self, cluster_id: u64, message: &Message) {
+        if let Some(host) = self.inner.host.get() {
+            host.report_foreign(cluster_id, message);
+        }
     }
 
     pub(crate) fn report_unknown(&self, id: u64) {

@@ -73,23 +73,15 @@ impl MemberHost {
         self.leads_alone() && (etcd_stops || !self.fork_check.is_forced)
             || self.fork_check.is_lasting_leader(message.from)
     }
-
-    /// Stops the sender if it was removed, or this member if the sender leads a second cluster. Returns whether both go on.
-    fn check_sender(&self, message: &Message) -> Result<bool, ReceiveError> {
-        if self.cluster.read().is_removed(message.from) {
-            return Err(ReceiveError::Removed);
-        }
-        let must_stop = self.is_other_leader(message);
-        if must_stop {
-            Ending::OtherLeader(message.from).report(&self.ending);
-        }
-        Ok(!must_stop)
-    }
 }
 
 impl PeerHost for MemberHost {
     fn receive(&self, message: Message) -> Result<(), ReceiveError> {
-        if !self.check_sender(&message)? {
+        if self.cluster.read().is_removed(message.from) {
+            return Err(ReceiveError::Removed);
+        }
+        if self.is_other_leader(&message) {
+            Ending::OtherLeader(message.from).report(&self.ending);
             return Ok(());
         }
         if message.to != self.local_id {
@@ -115,14 +107,22 @@ impl PeerHost for MemberHost {
             && (self.node.status().leader != 0 || is_growing(&self.cluster.read()))
     }
 
-    fn report_foreign(&self, cluster_id: u64, message: &Message) -> Result<(), ReceiveError> {
-        if claims_founder(self.local_id, cluster_id, Some(message.to))
-            && self.check_sender(message)?
-            && is_from_leader(message)
+    /// A removal does not count here, because the sender can be from a later restore or recovery that revived its ID.
+    fn report_foreign(&self, cluster_id: u64, message: &Message) {
+        if !is_from_leader(message) || !claims_founder(self.local_id, cluster_id, Some(message.to))
         {
+            return;
+        }
+        if self.is_other_leader(message) {
+            tracing::error!(
+                local_cluster_id = %format_args!("{:x}", self.cluster.read().cluster_id),
+                remote_cluster_id = %format_args!("{cluster_id:x}"),
+                "a cluster with another ID has a leader, and lists this restored member"
+            );
+            Ending::OtherLeader(message.from).report(&self.ending);
+        } else {
             self.fork_check.note_other_leader(message.from);
         }
-        Ok(())
     }
 
     fn report_reached(&self, id: u64) {

@@ -135,15 +135,21 @@ impl World {
         self.save_snapshot(name).map_err(skip)?;
         let (snapshot, extent) = self.snapshots[&self.members[&name].cluster].clone();
         self.write_keys(name, LATER_WRITES);
+        let old_id = self.cluster_id(name);
         self.stop_all(&self.cluster_of(name)?, Shutdown::Kill)?;
+        // A removal counts only within one cluster ID.
         self.rebuild(
             &[name],
             Pace::AtOnce,
             false,
-            Some((&snapshot, &extent, (Tool::Own, None))),
+            Some((&snapshot, &extent, (Tool::Own, KEEP_IDS))),
         )?;
         self.force(name, false, Others::Stopped)?;
         self.require_service(&[name], DEADLINE, "a restored member was forced")?;
+        require(
+            old_id.is_some() && old_id == self.cluster_id(name),
+            "the restore has another cluster ID",
+        )?;
 
         self.left_out = Some(others[0]);
         self.launch_all(&others)?;

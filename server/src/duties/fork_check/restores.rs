@@ -28,7 +28,6 @@ use super::record::Recorder;
 use super::screen::Screen;
 use crate::duties::logs;
 use crate::member::core::Core;
-use crate::member::remote;
 use crate::member::summary::is_growing;
 use crate::peers::routes::{self, SummaryRequest};
 use crate::runtime::spawn_blocking;
@@ -227,9 +226,6 @@ impl RestoreCheck {
             let member = core.cluster().read().member(id).cloned();
             let (relation, rest) = match &member {
                 _ if is_bypassed(core) => (Relation::Unknown, Duration::ZERO),
-                Some(member) if self.is_removed_by_restore(core, member).await => {
-                    (Relation::Unknown, Duration::ZERO)
-                }
                 Some(member) => self.examine(core, member, &mut excluded, deliver).await,
                 None if waiting_since.is_some() => {
                     (self.examine_unlisted(core, id).await, Duration::ZERO)
@@ -270,18 +266,6 @@ impl RestoreCheck {
                 () = sleep(pause) => {}
             }
         }
-    }
-
-    /// Whether `peer` has reported this member's removal, and has another cluster ID. Only a restored member that can serve
-    /// does that, so there is nothing to wait for.
-    async fn is_removed_by_restore(&self, core: &Core, peer: &Member) -> bool {
-        if !self.screen(|screen| screen.removals.contains(&peer.id)) {
-            return false;
-        }
-        let probes = (peer.peer_urls.iter())
-            .map(|url| remote::fetch_cluster(core.peer_client(), url, MIN_TIMEOUT, false));
-        let theirs = remote::first(probes.collect::<Vec<_>>()).await;
-        theirs.is_some_and(|it| it.cluster_id != core.header().cluster_id)
     }
 
     /// etcd stops at any report of its removal. Ignoring one is safe only if it comes from a leftover that cannot serve.

@@ -315,32 +315,50 @@ fn members_that_a_forced_restore_has_removed_stop() {
 }
 
 #[test]
-fn a_forced_restore_with_a_new_cluster_id_never_serves_beside_the_old_members() {
+fn a_forced_restore_with_a_new_cluster_id_yields_to_the_quorum_that_it_removed() {
     let mut group = cluster(3, &FLAGS);
     let backup = save(&group);
-    // Members that were restored themselves doubt a report of their removal.
-    for seat in ALL {
-        restore(&mut group, seat, &backup);
-    }
-    group.start_all();
     restore_with(&mut group, 0, &backup, &[]);
     group.ctl_at_last(&[1], &["put", "account", "later"]);
     group.seats[0].flags = vec!["--force-new-cluster".into()];
     let output = failed_start(&mut group, 0);
     assert!(output.contains("are running with a quorum"), "{output}");
 
-    group.seats[1].kill();
-    group.seats[2].kill();
-    std::fs::remove_file(group.seats[0].data_dir.join("member/forced")).unwrap();
-    group.restart(0);
+    let force = |group: &mut Group| {
+        group.seats[1].kill();
+        group.seats[2].kill();
+        std::fs::remove_file(group.seats[0].data_dir.join("member/forced")).unwrap();
+        group.restart(0);
+        assert_eq!(value(group, 0, "account"), VALUE);
+    };
+    let start_others = |group: &mut Group| {
+        for seat in [1, 2] {
+            group.start(seat, &ALL, "new");
+        }
+    };
+    let assert_yields = |group: &mut Group, expected: &str| {
+        assert!(!group.seats[0].wait_end().success());
+        assert!(group.seats[0].output().contains("another leader"));
+        std::fs::write(group.seats[0].log(), "").unwrap();
+        for seat in [1, 2] {
+            assert_eq!(value(group, seat, "account"), expected);
+        }
+    };
+    force(&mut group);
+    start_others(&mut group);
+    assert_yields(&mut group, "later");
+
+    // A later restore revives the IDs that it has removed.
+    force(&mut group);
+    group.seats[0].stop();
+    group.seats[0].flags.clear();
     for seat in [1, 2] {
-        group.start(seat, &ALL, "new");
+        restore_with(&mut group, seat, &backup, &[]);
     }
-    for seat in [1, 2] {
-        group.seats[seat].wait_end();
-        assert!(group.seats[seat].output().contains("permanently removed"));
-    }
-    assert_eq!(value(&group, 0, "account"), VALUE);
+    start_others(&mut group);
+    group.ctl_at_last(&[1], &["put", "account", "latest"]);
+    group.start(0, &ALL, "new");
+    assert_yields(&mut group, "latest");
 }
 
 #[test]

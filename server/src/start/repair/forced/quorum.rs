@@ -67,10 +67,14 @@ impl Responses {
         Some(&peer.url)
     }
 
-    /// The URL of a member that has removed the member `id`, as another forced start does.
+    /// The URL of a member that has removed the member `id`, as another forced start does. A removal in another cluster
+    /// can be older than this member's restore.
     pub(super) fn remover_of(&self, id: u64) -> Option<&str> {
-        let has_removed =
-            |peer: &&Reached| (peer.history.as_ref()).is_some_and(|it| it.removed.contains(&id));
+        let has_removed = |peer: &&Reached| {
+            peer.history.as_ref().is_some_and(|it| {
+                it.removed.contains(&id) && self.is_own_cluster(peer.cluster_id, it.provenance)
+            })
+        };
         Some(&self.running().find(has_removed)?.url)
     }
 
@@ -126,7 +130,7 @@ impl Responses {
             return None;
         };
         let provenance = peer.history.as_ref().and_then(|it| it.provenance);
-        // The cluster from before a restore has another ID, but the force would stop its members too.
+        // The cluster from before a restore has another ID, but would serve beside the forced member too.
         let is_former = self.own.is_restore && peer.listed.is_some();
         (is_former || self.is_own_cluster(peer.cluster_id, provenance)).then_some(peer)
     }
