@@ -31,6 +31,6 @@ pub use archive_replay::outcome::ReplayError;
 pub use archive_replay::rebuild::Rebuild;
 pub use archive_replay::replay::trial_restore;
 pub use initial_cluster::InitialCluster;
-pub use new_cluster::{Identity, MemberPlace, create_on_engine};
+pub use new_cluster::{DEFAULT_TOKEN, Identity, MemberPlace, create_on_engine};
 pub use replay::offline::Recovered;
 pub use start_advice::StartAdvice;

@@ -19,7 +19,9 @@ use varve_machine::StartError;
 use varve_mvcc::store::RowKey;
 use varve_mvcc::{Revision, schema};
 use varve_proto::raftpb::ConfState;
-use varve_raftnode::membership::{Cluster, Member, cluster_id, conf_state_json, to_json};
+use varve_raftnode::membership::{
+    Cluster, Member, cluster_id, conf_state_json, member_id, to_json,
+};
 use varve_v2store::{Store as V2Store, Time};
 use varve_vfs::{DynFs, File, LockKind, OpenOptions, durable, is_link_or_mount};
 use varve_wal::WalOptions;
@@ -29,6 +31,8 @@ use crate::database::Database;
 use crate::initial_cluster::InitialCluster;
 use crate::layout::{DataDir, MEMBER, SNAP, STAGED, WAL, unusable};
 
+/// The default of `--initial-cluster-token`.
+pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 const DIR_MODE: u32 = 0o700;
 /// Ends the name of a staged WAL directory. A leftover one is deleted, so its name must not be one that an operator would use.
 const STAGED_WAL_EXTENSION: &str = "varve-staging";
@@ -38,6 +42,7 @@ const STAGED_WAL_EXTENSION: &str = "varve-staging";
 pub struct Identity {
     members: Vec<Member>,
     own_id: u64,
+    token: String,
 }
 
 impl Identity {
@@ -50,7 +55,11 @@ impl Identity {
         let own = members.iter().find(|member| member.name == name);
         let own_id = own.map(|member| member.id);
         let own_id = own_id.ok_or_else(|| format!("{name} is not a member of {cluster}"))?;
-        Ok(Self { members, own_id })
+        Ok(Self {
+            members,
+            own_id,
+            token: token.to_owned(),
+        })
     }
 
     /// The ID of this member.
@@ -64,6 +73,16 @@ impl Identity {
 
     pub(super) fn cluster_id(&self) -> u64 {
         cluster_id(self.member_ids())
+    }
+
+    /// The ID that `source` has at this member's peer URLs. Returns `None` for a new token, with which the operator
+    /// separates the two clusters. The default is never new, because added members usually run without a token.
+    pub(super) fn former_id(&self, source: &Cluster) -> Option<u64> {
+        let derive = |it: &Member| member_id(&it.peer_urls, &self.token, None);
+        let is_known = |id| source.member(id).is_some() || source.is_removed(id);
+        let keeps_token = self.token == DEFAULT_TOKEN || source.members().map(derive).any(is_known);
+        let former = source.members().find(|it| derive(it) == self.own_id)?;
+        keeps_token.then_some(former.id)
     }
 
     fn conf_state(&self) -> ConfState {

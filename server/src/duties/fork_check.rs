@@ -26,7 +26,6 @@ use varve_state::StartAdvice as _;
 use varve_state::evidence::{LogScan, Overlap};
 use varve_state::layout::DataDir;
 use varve_state::log_check::{LogCheck, Record};
-use varve_state::recover::Provenance;
 use varve_state::side_file::SideFile;
 use varve_vfs::DynFs;
 use varve_wal::outline::FIRST_TERM;
@@ -37,6 +36,7 @@ use self::restores::RestoreCheck;
 use super::logs;
 use crate::member::core::Core;
 use crate::member::remote;
+use crate::peers::callers::Founder;
 
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(20);
@@ -51,8 +51,8 @@ pub(crate) struct ForkCheck {
     gate: Mutex<Gate>,
     restores: RestoreCheck,
     recorder: Arc<Recorder>,
-    /// Whether a restore, and not a recovery, created this directory.
-    pub(crate) is_from_restore: bool,
+    /// Set if a restore, and not a recovery, created this directory.
+    pub(crate) restored: Option<Founder>,
     /// Whether this start was forced.
     pub(crate) is_forced: bool,
 }
@@ -102,7 +102,7 @@ impl ForkCheck {
             gate: Mutex::new(gate),
             restores,
             recorder,
-            is_from_restore: Provenance::is_restore(fs, dir, boot.cluster_id),
+            restored: Founder::restored(fs, dir, boot.cluster_id, boot.node_id),
             is_forced,
         }))
     }

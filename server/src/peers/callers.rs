@@ -10,6 +10,9 @@ use parking_lot::Mutex;
 use varve_proto::prost::Message as _;
 use varve_proto::raftpb::{Message, MessageType};
 use varve_raftnode::membership::cluster_id;
+use varve_state::layout::DataDir;
+use varve_state::recover::Provenance;
+use varve_vfs::DynFs;
 
 use super::routes::{CLUSTER_ID, PEER_URLS, RAFT_TO};
 use super::tickets::Tickets;
@@ -24,19 +27,41 @@ pub(crate) fn is_from_leader(message: &Message) -> bool {
     matches!(message.r#type(), MsgApp | MsgHeartbeat | MsgSnap)
 }
 
-/// Whether a request from the cluster `from` to the member `to` shows that `founder` belongs to that cluster.
-///
-/// A restore changes the cluster ID and keeps the member ID. A rejoin does the opposite.
-pub(crate) fn claims_founder(founder: u64, from: u64, to: Option<u64>) -> bool {
-    to == Some(founder) || from == cluster_id([founder])
+/// An empty or restored member, whose real cluster can have another cluster ID.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Founder {
+    /// Derived from its peer URLs and its token.
+    pub(crate) id: u64,
+    /// Its ID before the restore, which differs if it was added at run time.
+    pub(crate) former_id: Option<u64>,
+}
+
+impl Founder {
+    /// Returns `None` unless a restore created the cluster `cluster_id` in the directory of the member `id`.
+    pub(crate) fn restored(fs: &DynFs, dir: &DataDir, cluster_id: u64, id: u64) -> Option<Self> {
+        Provenance::is_restore(fs, dir, cluster_id).then(|| Self {
+            id,
+            former_id: Provenance::former_id(fs, dir),
+        })
+    }
+
+    pub(crate) fn has_id(self, id: u64) -> bool {
+        id == self.id || Some(id) == self.former_id
+    }
+
+    /// Whether a request from the cluster `from` to the member `to` shows that this member belongs to that cluster.
+    ///
+    /// A restore changes the cluster ID, and a rejoin changes the member ID.
+    pub(crate) fn is_claimed(self, from: u64, to: Option<u64>) -> bool {
+        to.is_some_and(|to| self.has_id(to)) || from == cluster_id([self.id])
+    }
 }
 
 /// The member that listens.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Callee {
     pub(crate) cluster_id: u64,
-    /// Its ID, if it is empty or restored, so that its real cluster can have another cluster ID.
-    pub(crate) founder: Option<u64>,
+    pub(crate) founder: Option<Founder>,
 }
 
 /// The callers from a member's cluster.
@@ -93,7 +118,7 @@ impl Callers {
         let message = Message::decode(body).ok();
         let to = id(RAFT_TO).or(message.as_ref().map(|it| it.to));
         let is_own = from == heard.callee.cluster_id
-            || (heard.callee.founder).is_some_and(|founder| claims_founder(founder, from, to));
+            || (heard.callee.founder).is_some_and(|founder| founder.is_claimed(from, to));
         let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());
         let urls: Vec<_> = urls
             .iter()

@@ -17,7 +17,7 @@ use crate::member::copy;
 use crate::member::events::Ending;
 use crate::member::summary::is_growing;
 use crate::observe::metrics::Metrics;
-use crate::peers::callers::{claims_founder, is_from_leader};
+use crate::peers::callers::is_from_leader;
 use crate::seeded::RecoveryBug;
 
 /// Hands messages to the raft thread, and knows who was removed.
@@ -103,14 +103,15 @@ impl PeerHost for MemberHost {
     /// A restore has changed the cluster ID, so the cluster that this member belonged to counts as another one. A member
     /// that cannot serve is no second cluster: it may be a leftover, or about to adopt the sender's cluster ID.
     fn watches_foreign(&self) -> bool {
-        self.fork_check.is_from_restore
+        self.fork_check.restored.is_some()
             && (self.node.status().leader != 0 || is_growing(&self.cluster.read()))
     }
 
     /// A removal does not count here, because the sender can be from a later restore or recovery that revived its ID.
     fn report_foreign(&self, cluster_id: u64, message: &Message) {
-        if !is_from_leader(message) || !claims_founder(self.local_id, cluster_id, Some(message.to))
-        {
+        let restored = self.fork_check.restored;
+        let is_claimed = restored.is_some_and(|it| it.is_claimed(cluster_id, Some(message.to)));
+        if !is_claimed || !is_from_leader(message) {
             return;
         }
         if self.is_other_leader(message) {

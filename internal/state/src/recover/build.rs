@@ -272,6 +272,7 @@ impl Chosen<'_> {
             Some(it) => (it.provenance.source_revision, it.served_revision),
             None => (position.revision, position.revision),
         };
+        let source_members = base.members().or(built.data.members.as_ref());
         let recovery = Recovery {
             provenance: Provenance {
                 cluster_id: built.cluster_id,
@@ -281,10 +282,11 @@ impl Chosen<'_> {
                 source_revision,
                 restore_id: built.restore_id,
             },
-            source_members: base.members().or(built.data.members.as_ref()).cloned(),
+            source_members: source_members.cloned(),
             replaced_members: self.survey.own_members().cloned(),
             served_revision: served_revision.max(self.survey.own_end().revisions.0),
             is_restore: new.is_restore(),
+            former_id: source_members.and_then(|it| new.identity.former_id(it)),
         };
         let path = staged.provenance();
         let written = durable::write_file(&**fs, &path, to_json(&recovery).as_bytes(), 0o600);

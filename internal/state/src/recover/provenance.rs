@@ -45,6 +45,9 @@ pub(super) struct Recovery {
     /// Whether the cluster ID is derived, so that other clusters can have it too.
     #[serde(default)]
     pub(super) is_restore: bool,
+    /// The member's ID in the source, unless the token is new.
+    #[serde(default)]
+    pub(super) former_id: Option<u64>,
 }
 
 impl Provenance {
@@ -58,6 +61,11 @@ impl Provenance {
     pub fn is_restore(fs: &DynFs, dir: &DataDir, cluster_id: u64) -> bool {
         let found = Recovery::read(fs, dir).found();
         found.is_some_and(|it| it.is_restore && it.provenance.cluster_id == cluster_id)
+    }
+
+    /// The ID that this directory's member had in the data that it was made from, unless the token is new.
+    pub fn former_id(fs: &DynFs, dir: &DataDir) -> Option<u64> {
+        Recovery::read(fs, dir).found()?.former_id
     }
 }
 

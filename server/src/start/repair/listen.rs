@@ -5,7 +5,8 @@
 //! reaches it before that. Listening comes before the files are opened, so that a refusal leaves them as they are.
 //!
 //! A restore changes the cluster ID, on either side, so an empty or restored member also recognizes its cluster by the
-//! member ID that it addresses. `varve recover` has asked the old members itself, and its result ignores them.
+//! member ID that it addresses, or by the one that it had in the restored data. `varve recover` has asked the old members
+//! itself, and its result ignores them.
 //!
 //! The members that address an empty sole voter become its peers in the decision.
 //!
@@ -17,12 +18,11 @@ use std::time::Duration;
 use varve_raftnode::membership::{Member, cluster_id};
 use varve_state::directory::decision::Match;
 use varve_state::evidence::{Examination, Finding, Log, Restore};
-use varve_state::recover::Provenance;
 
 use super::Repair;
 use super::case::{Case, Listening};
 use super::survey::{Network, Response};
-use crate::peers::callers::{Callee, Heard};
+use crate::peers::callers::{Callee, Founder, Heard};
 use crate::seeded::RecoveryBug;
 
 /// The election timeouts for which a restored member listens once it has heard from old members. They cover an election.
@@ -80,9 +80,13 @@ impl Repair<'_> {
         };
         let is_exempt = self.config.is_temporary || RecoveryBug::SoleVoterStartsAtOnce.is_enabled();
         let founder = if local.has_no_data() {
-            self.founder_id()
+            self.founder_id().map(|id| Founder {
+                id,
+                former_id: None,
+            })
         } else {
-            (found.member_id()).filter(|_| Provenance::is_restore(&self.fs, &self.dir, cluster_id))
+            (found.member_id())
+                .and_then(|id| Founder::restored(&self.fs, &self.dir, cluster_id, id))
         };
         (!is_exempt).then_some(Listening {
             callee: Callee {
@@ -161,13 +165,15 @@ impl Repair<'_> {
 }
 
 /// Adds the callers whose cluster has given `founder` another ID at the same URLs.
-fn recognize_strangers(heard: &mut Heard, founder: u64, network: &dyn Network) {
+fn recognize_strangers(heard: &mut Heard, founder: Founder, network: &dyn Network) {
     let strangers = std::mem::take(&mut heard.strangers);
     let urls: Vec<_> = strangers.keys().cloned().collect();
     for ((urls, leader), response) in strangers.into_iter().zip(network.ask(&urls, 0)) {
         if let Response::Running(peer) = response
             && peer.listed.is_some()
-            && peer.history.is_some_and(|it| it.removed.contains(&founder))
+            && peer
+                .history
+                .is_some_and(|it| it.removed.iter().any(|id| founder.has_id(*id)))
         {
             heard.add(urls, leader);
         }

@@ -3,6 +3,7 @@ use std::time::Duration;
 
 use varve_proto::raftpb::Snapshot;
 use varve_raftnode::membership::{Member, cluster_id};
+use varve_state::DEFAULT_TOKEN;
 use varve_state::directory::decision::{Evidence, Listing, Match, Peer, Progress, Running, Seen};
 use varve_state::directory::repair::Failure;
 use varve_state::evidence::{Db, Finding, Log, Overlap, Restore};
@@ -14,8 +15,6 @@ use crate::member::replace::{is_replacement, placeholder};
 use crate::peers::callers::{Callee, Heard};
 use crate::peers::routes::{Early, History, Origin, RejoinRequest, RejoinResponse, Standing};
 use crate::seeded::RecoveryBug;
-
-const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// How a member that is not running reaches its peers: over HTTP, or through the simulator. All calls block.
 pub(crate) trait Network {

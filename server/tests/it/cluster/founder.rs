@@ -10,6 +10,7 @@ use crate::harness::{COMMAND_TIMEOUT, DIAL_TIMEOUT, Program, binary};
 
 const FLAGS: [&str; 2] = ["--backend=btree", "--strict-reconfig-check=false"];
 const HAS_OTHERS: &str = "but its cluster has others";
+const SAME_TOKEN: &str = "--initial-cluster-token=tkn";
 const SERVES: &str = "ready to serve";
 
 fn grow(group: &mut Group, program: &Program) {
@@ -36,20 +37,21 @@ fn lose_founder(group: &mut Group) {
     group.ctl_at_last(&[1], &["put", "account", "later"]);
 }
 
-fn restore_founder(group: &Group, backup: &Path, flags: &[&str]) {
+fn restore_alone(group: &Group, seat: usize, backup: &Path, flags: &[&str]) {
+    let (members, seat) = (group.initial_cluster(&[seat]), &group.seats[seat]);
     let args = [
         "snapshot",
         "restore",
         backup.to_str().unwrap(),
-        "--initial-cluster-token=tkn",
-        "--name=m0",
-        &format!("--initial-cluster={}", group.initial_cluster(&[0])),
-        &format!(
-            "--initial-advertise-peer-urls={}",
-            group.seats[0].peer_url()
-        ),
+        &format!("--name={}", seat.name),
+        &format!("--initial-cluster={members}"),
+        &format!("--initial-advertise-peer-urls={}", seat.peer_url()),
     ];
-    assert!(utl(&[&args[..], flags].concat(), &group.seats[0].data_dir));
+    assert!(utl(&[&args[..], flags].concat(), &seat.data_dir));
+}
+
+fn restore_founder(group: &Group, backup: &Path, flags: &[&str]) {
+    restore_alone(group, 0, backup, &[&[SAME_TOKEN][..], flags].concat());
 }
 
 fn start_founder(group: &mut Group, flags: &[&str]) {
@@ -147,6 +149,41 @@ fn a_restored_founder_serves_only_once_the_old_cluster_cannot() {
     group.start(1, &[1], "existing");
     start_founder(&mut group, &[]);
     assert_eq!(value(&group, 0, "account"), VALUE);
+}
+
+#[test]
+fn an_added_member_that_is_restored_alone_recognizes_its_cluster_unless_the_token_is_new() {
+    let mut group = cluster(1, &FLAGS);
+    grow(&mut group, &binary());
+    let backup = save(&group);
+    let restore = |group: &mut Group, flags: &[&str]| {
+        wipe(group, 2);
+        group.ctl_at_last(&[0], &["put", "account", "later"]);
+        restore_alone(group, 2, &backup, flags);
+    };
+    let assert_stops = |group: &mut Group, cause: &str| {
+        assert!(!group.seats[2].wait_end().success());
+        let output = group.seats[2].output();
+        assert!(output.contains(cause), "{output}");
+    };
+    restore(&mut group, &[]);
+    group.start(2, &[2], "new");
+    assert_stops(&mut group, "is still running");
+
+    restore(&mut group, &[SAME_TOKEN]);
+    for seat in [0, 1] {
+        group.seats[seat].signal(Signal::STOP);
+    }
+    group.start(2, &[2], "new");
+    assert_eq!(value(&group, 2, "account"), VALUE);
+    for seat in [0, 1] {
+        group.seats[seat].signal(Signal::CONT);
+    }
+    assert_stops(&mut group, "another leader");
+
+    restore(&mut group, &["--initial-cluster-token=other"]);
+    group.start(2, &[2], "new");
+    assert_eq!(value(&group, 2, "account"), VALUE);
 }
 
 #[test]
