@@ -187,8 +187,9 @@ advice! {
         SCRUB_DIFFERS: "find out which members have the right data (etcd-dump-db diff), and replace the others";
         OTHER_HISTORY => MoveAside: say!(other_history), say!(replace);
         OTHER_HISTORY_OF_TWO => MoveAside: say!(other_history), say!(start_empty);
-        OTHER_LEADER => MoveAside: say!(if_unmounted), "Otherwise, this member may have writes that the other members lack \
-            (etcd-dump-db diff). To keep their data, ", say!(replace);
+        OTHER_LEADER => MoveAside: say!(if_unmounted), "Otherwise, both clusters may have writes that the other lacks. ",
+            say!(compare), "To keep this member's data, stop the other cluster's members, and start this one again: once with \
+            --force-new-cluster if it is the only voter. To keep their data instead, ", say!(replace);
         LEFT_OUT => MoveAside: "no data has been changed. If this member was left out of a restore, ", say!(replace);
     }
     "Wrong members or a forked log" {
