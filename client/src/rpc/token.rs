@@ -18,6 +18,10 @@ const INVALID_TOKEN: &str = "etcdserver: invalid auth token";
 const OLD_REVISION: &str = "etcdserver: revision of auth store is old";
 /// The request had no token.
 const NO_USER: &str = "etcdserver: user name is empty";
+/// The maintenance service of etcd 3.5 returns the auth store's own texts for those three errors.
+const RAW_INVALID_TOKEN: &str = "auth: invalid auth token";
+const RAW_OLD_REVISION: &str = "auth: revision in header is old";
+const RAW_NO_USER: &str = "auth: user name is empty";
 /// How long a login keeps other callers from starting their own. Its member may be frozen.
 const HEAD_START: Duration = Duration::from_secs(1);
 
@@ -158,8 +162,8 @@ impl Tokens {
     pub(crate) fn renews(&self, refusal: &Status, refused: Option<&HeaderValue>) -> bool {
         let helps = match &*refusal.message {
             // Without a user of ours the server knows us by our certificate: it only has to look again.
-            OLD_REVISION => true,
-            INVALID_TOKEN | NO_USER => self.user.is_some(),
+            OLD_REVISION | RAW_OLD_REVISION => true,
+            INVALID_TOKEN | NO_USER | RAW_INVALID_TOKEN | RAW_NO_USER => self.user.is_some(),
             _ => false,
         };
         if helps {

@@ -88,3 +88,16 @@ async fn logins_take_turns_and_a_retry_starves_no_waiter() {
     assert!(retry.as_mut().now_or_never().is_none());
     assert!(matches!(waiter.now_or_never(), Some(Err(_))));
 }
+
+#[test]
+fn the_auth_stores_own_error_texts_renew_the_token() {
+    let tokens = Tokens::new(Some(("root".to_owned(), "password".to_owned())));
+    for text in [
+        "auth: invalid auth token",
+        "auth: revision in header is old",
+        "auth: user name is empty",
+    ] {
+        assert!(tokens.renews(&refusal(text), None), "{text}");
+    }
+    assert!(!tokens.renews(&refusal("auth: permission denied"), None));
+}
