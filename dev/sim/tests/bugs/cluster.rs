@@ -67,7 +67,7 @@ bugs! {
     a_previous_value_compacted_before_its_delivery: CompactedBeforeDelivery, Faults, 225, "is in the index but not in the backend";
     a_rebuild_from_a_shortened_wal: RebuildIgnoresExtent, Recovery, 135, "state machine safety:";
     a_repeated_force: ForceRepeated, Recovery, 77, "was forced again";
-    a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 20, "state machine safety:";
+    a_forgotten_force_that_acts_again: ForceNotRecorded, Recovery, 8, "was forced again";
     a_force_beside_the_member_that_removed_it: ForceBesideRemover, Recovery, 9, "forced beside the member";
     a_force_that_keeps_the_revision: ForceKeepsRevision, Recovery, 9, "can repeat a revision";
     a_wiped_member_that_votes: EmptyMemberVotes, Recovery, 1, "state machine safety:";
