@@ -188,8 +188,10 @@ advice! {
         OTHER_HISTORY => MoveAside: say!(other_history), say!(replace);
         OTHER_HISTORY_OF_TWO => MoveAside: say!(other_history), say!(start_empty);
         OTHER_LEADER => MoveAside: say!(if_unmounted), "Otherwise, both clusters may have writes that the other lacks. ",
-            say!(compare), "To keep this member's data, stop the other cluster's members, and start this one again: once with \
-            --force-new-cluster if it is the only voter. To keep their data instead, ", say!(replace);
+            say!(compare), "To keep this member's data, stop the other cluster's members, and start this one again. If it is the \
+            only voter, do that once with --force-new-cluster, or with force-new-cluster: true if it has a configuration file. \
+            If their cluster is unrelated and only lists this address, remove the stale member there instead of stopping them. \
+            To keep their data instead, ", say!(replace);
         LEFT_OUT => MoveAside: "no data has been changed. If this member was left out of a restore, ", say!(replace);
     }
     "Wrong members or a forked log" {
@@ -207,7 +209,8 @@ advice! {
             move the data directory aside too, and repeat the restore";
         FINISH_STAGED: "run the restore again, or delete tmp.member in the data directory to start empty";
         RESTORED_FOUNDER: "no data has been changed. To use the restored data, stop the other members, start this one again, and \
-            let them join with empty directories. To keep the running cluster's data instead, ", say!(replace);
+            let them join with empty directories. If their cluster is unrelated and only lists this address, remove the stale \
+            member there, or restore with a new --initial-cluster-token. To keep the running cluster's data instead, ", say!(replace);
         FINISH_RESTORE: "to finish the restore, stop all members, restore one with a new --initial-cluster-token, and let the \
             others join it. To keep the running cluster's data instead, ", say!(replace);
         STOP_OLD_MEMBERS: "to finish the restore, stop the members that were not restored, restore the same snapshot on each, \

@@ -43,6 +43,7 @@ pub struct Identity {
     members: Vec<Member>,
     own_id: u64,
     token: String,
+    is_usual_token: bool,
 }
 
 impl Identity {
@@ -59,7 +60,13 @@ impl Identity {
             members,
             own_id,
             token: token.to_owned(),
+            is_usual_token: token == DEFAULT_TOKEN,
         })
+    }
+
+    /// Declares that the member already had the token. Its data cannot show that once the founders have left or moved.
+    pub fn keep_token(&mut self) {
+        self.is_usual_token = true;
     }
 
     /// The ID of this member.
@@ -80,9 +87,21 @@ impl Identity {
     pub(super) fn former_id(&self, source: &Cluster) -> Option<u64> {
         let derive = |it: &Member| member_id(&it.peer_urls, &self.token, None);
         let is_known = |id| source.member(id).is_some() || source.is_removed(id);
-        let keeps_token = self.token == DEFAULT_TOKEN || source.members().map(derive).any(is_known);
+        let keeps_token = self.is_usual_token || source.members().map(derive).any(is_known);
         let former = source.members().find(|it| derive(it) == self.own_id)?;
         keeps_token.then_some(former.id)
+    }
+
+    /// Whether the member IDs say nothing about the cluster of `source`. With the default token, they depend only on the
+    /// peer URLs, so any cluster that was created at those has them too.
+    pub(super) fn is_unrelated_to(&self, source: &Cluster) -> bool {
+        let is_shared = |old: &Member| {
+            let ids = [old.id, member_id(&old.peer_urls, &self.token, None)];
+            self.members.iter().any(|new| ids.contains(&new.id))
+        };
+        self.token == DEFAULT_TOKEN
+            && source.members().next().is_some()
+            && !source.members().any(is_shared)
     }
 
     fn conf_state(&self) -> ConfState {

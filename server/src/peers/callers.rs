@@ -37,9 +37,11 @@ pub(crate) struct Founder {
 }
 
 impl Founder {
-    /// Returns `None` unless a restore created the cluster `cluster_id` in the directory of the member `id`.
+    /// Returns `None` unless a restore created the cluster `cluster_id` in the directory of the member `id`, and
+    /// a cluster that addresses that ID can be taken for the source's.
     pub(crate) fn restored(fs: &DynFs, dir: &DataDir, cluster_id: u64, id: u64) -> Option<Self> {
-        Provenance::is_restore(fs, dir, cluster_id).then(|| Self {
+        let is_restore = Provenance::is_restore(fs, dir, cluster_id);
+        (is_restore && !Provenance::has_unrelated_ids(fs, dir)).then(|| Self {
             id,
             former_id: Provenance::former_id(fs, dir),
         })

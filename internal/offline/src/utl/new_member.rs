@@ -91,9 +91,12 @@ impl NewMember {
             _ => InitialCluster::parse(listed.unwrap_or(DEFAULT_INITIAL_CLUSTER))
                 .map_err(Error::msg)?,
         };
-        let identity = (cluster.verify(&member.name, &member.peer_urls))
+        let mut identity = (cluster.verify(&member.name, &member.peer_urls))
             .and_then(|()| Identity::new(&member.name, &cluster, &flags.initial_cluster_token()))
             .map_err(Error::msg)?;
+        if self.initial_cluster_token.is_none() {
+            identity.keep_token();
+        }
         let engine = flags.backend.as_deref().map(parse_engine).transpose()?;
         let mut new = NewCluster::new(identity, ClusterId::Derived, SystemTime::now());
         (new.bump, new.engine) = (bump, engine.unwrap_or(new.engine));

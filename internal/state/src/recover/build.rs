@@ -287,6 +287,7 @@ impl Chosen<'_> {
             served_revision: served_revision.max(self.survey.own_end().revisions.0),
             is_restore: new.is_restore(),
             former_id: source_members.and_then(|it| new.identity.former_id(it)),
+            has_unrelated_ids: source_members.is_some_and(|it| new.identity.is_unrelated_to(it)),
         };
         let path = staged.provenance();
         let written = durable::write_file(&**fs, &path, to_json(&recovery).as_bytes(), 0o600);

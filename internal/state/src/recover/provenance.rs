@@ -48,6 +48,9 @@ pub(super) struct Recovery {
     /// The member's ID in the source, unless the token is new.
     #[serde(default)]
     pub(super) former_id: Option<u64>,
+    /// Whether the token is the default, and the source has none of the members.
+    #[serde(default)]
+    pub(super) has_unrelated_ids: bool,
 }
 
 impl Provenance {
@@ -66,6 +69,12 @@ impl Provenance {
     /// The ID that this directory's member had in the data that it was made from, unless the token is new.
     pub fn former_id(fs: &DynFs, dir: &DataDir) -> Option<u64> {
         Recovery::read(fs, dir).found()?.former_id
+    }
+
+    /// Whether nothing links the member IDs in this directory to the data that it was made from.
+    pub fn has_unrelated_ids(fs: &DynFs, dir: &DataDir) -> bool {
+        let found = Recovery::read(fs, dir).found();
+        found.is_some_and(|it| it.has_unrelated_ids)
     }
 }
 

@@ -99,7 +99,9 @@ impl Unserved {
 
     fn refusal(&self, refusals: &[String]) -> Option<Obstacle> {
         let advice = format!(
-            "stop any member that was not restored. Restore all members with varveutl, from the same data and with the same \
+            "if the other members have a quorum, keep their writes by replacing this member: stop its service, move its files \
+             aside, remove it (varvectl member remove), and start it with --join. To discard their writes and finish the restore, \
+             stop any member that was not restored. Restore all members with varveutl, from the same data and with the same \
              --initial-cluster and --initial-cluster-token. If one of them will run etcd, pass --bump-revision={} to every \
              restore. To join members that etcdutl restored without a bump, restore this one with --bump-revision=0",
             self.own.bump(self.own.outcome())

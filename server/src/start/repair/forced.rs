@@ -64,10 +64,11 @@ impl Repair<'_> {
             .cloned()
             .chain(self.peers_of(&found))
             .collect::<Vec<_>>();
+        let provenance = Provenance::read(&self.fs, &self.dir, cluster_id);
         let own = Origin {
             cluster_id,
-            restore_id: Provenance::read(&self.fs, &self.dir, cluster_id)
-                .and_then(|it| it.restore_id),
+            restore_id: provenance.and_then(|it| it.restore_id),
+            has_provenance: provenance.is_some(),
             is_restore: Provenance::is_restore(&self.fs, &self.dir, cluster_id),
         };
         let mut responses = Responses::collect(network, own, peers.clone());

@@ -181,9 +181,36 @@ fn an_added_member_that_is_restored_alone_recognizes_its_cluster_unless_the_toke
     }
     assert_stops(&mut group, "another leader");
 
-    restore(&mut group, &["--initial-cluster-token=other"]);
+    // No ID in the snapshot derives from this token, as when the founder has left.
+    let file = group.dir.path().join("member.yml");
+    std::fs::write(&file, "initial-cluster-token: usual\n").unwrap();
+    let file = format!("--config-file={}", file.display());
+    restore(&mut group, &[&file]);
+    std::fs::write(group.seats[2].log(), "").unwrap();
+    group.start(2, &[2], "new");
+    assert_stops(&mut group, "is still running");
+
+    restore(&mut group, &[&file, "--initial-cluster-token=other"]);
     group.start(2, &[2], "new");
     assert_eq!(value(&group, 2, "account"), VALUE);
+}
+
+#[test]
+fn a_restored_member_ignores_an_unrelated_cluster_that_lists_its_address() {
+    let mut group = cluster(1, &FLAGS);
+    let backup = save(&group);
+    let others = [(); 3].map(|()| group.add_seat(binary()));
+    for seat in others {
+        group.seats[seat].flags = vec!["--initial-cluster-token=etcd-cluster".to_owned()];
+    }
+    let [first, second, stale] = others;
+    for seat in [first, second] {
+        group.start(seat, &others, "new");
+    }
+    group.ctl_at_last(&[first], &["put", "account", "unrelated"]);
+    restore_alone(&group, stale, &backup, &[]);
+    group.start(stale, &[stale], "new");
+    assert_eq!(value(&group, stale, "account"), VALUE);
 }
 
 #[test]

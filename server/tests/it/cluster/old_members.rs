@@ -345,6 +345,14 @@ fn a_forced_restore_with_a_new_cluster_id_yields_to_the_quorum_that_it_removed()
         }
     };
     force(&mut group);
+    // An old member cannot be forced beside it.
+    let flags = std::mem::replace(
+        &mut group.seats[1].flags,
+        vec!["--force-new-cluster".into()],
+    );
+    let output = failed_start(&mut group, 1);
+    assert!(output.contains("has removed this member"), "{output}");
+    group.seats[1].flags = flags;
     start_others(&mut group);
     assert_yields(&mut group, "later");
 

@@ -160,6 +160,7 @@ fn members_with_other_data_refuse_each_other_and_name_the_flag() {
     for seat in 0..2 {
         wait_logged(&group, seat, REFUSED);
         wait_logged(&group, seat, "it was restored from other data");
+        wait_logged(&group, seat, "keep their writes by replacing this member");
     }
 
     // The flag reproduces the first member's result, so neither has anything to adopt.

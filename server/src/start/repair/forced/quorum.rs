@@ -22,6 +22,8 @@ pub(super) struct Origin {
     pub(super) cluster_id: u64,
     pub(super) restore_id: Option<u64>,
     pub(super) is_restore: bool,
+    /// Whether a restore or a recovery created the member's directory.
+    pub(super) has_provenance: bool,
 }
 
 /// The responses of a cluster's members, each with the URLs that were asked.
@@ -68,14 +70,20 @@ impl Responses {
     }
 
     /// The URL of a member that has removed the member `id`, as another forced start does. A removal in another cluster
-    /// can be older than this member's restore.
+    /// can be older than this member's restore, so it counts only if that member was restored and this one was not.
     pub(super) fn remover_of(&self, id: u64) -> Option<&str> {
         let has_removed = |peer: &&Reached| {
             peer.history.as_ref().is_some_and(|it| {
-                it.removed.contains(&id) && self.is_own_cluster(peer.cluster_id, it.provenance)
+                let is_later = it.provenance.is_some() && !self.own.has_provenance;
+                it.removed.contains(&id)
+                    && (is_later || self.is_own_cluster(peer.cluster_id, it.provenance))
             })
         };
-        Some(&self.running().find(has_removed)?.url)
+        let mut peers = self.all.iter().filter_map(|(_, response)| match response {
+            Some(Response::Running(peer)) => Some(&**peer),
+            _ => None,
+        });
+        Some(&peers.find(has_removed)?.url)
     }
 
     /// The URL of one of `members` that is starting, and is forced too or cannot tell yet.
