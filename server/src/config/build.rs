@@ -11,7 +11,7 @@ use varve_settings::{ConfigError, ProxyMode, Warning, certs_dir, protections};
 use varve_state::InitialCluster;
 use varve_state::layout::DataDir;
 use varve_syntax::Url;
-use varve_telemetry::logging::{LogLevel, LogOutput, LogRotation};
+use varve_telemetry::logging::{LogOutput, LogRotation};
 use varve_vfs::RealFs;
 
 use super::auth;
@@ -163,10 +163,7 @@ pub(crate) fn build(
 
     let member_local_address = features::local_address(&features.gates, &peer_urls, warnings);
     let log_outputs = super::choices::parse_log_outputs(&flags.log_outputs())?;
-    let log_level = match flags.debug {
-        Some(true) => LogLevel::Debug,
-        _ => super::choices::parse_log_level(&flags.log_level())?,
-    };
+    let log_level = super::choices::log_level(&flags)?;
     let auto_compaction = AutoCompaction::read(&mut flags, warnings)?;
     let log_settings = [
         &flags.log_level,
@@ -322,7 +319,7 @@ pub(crate) fn build(
         enable_v2,
         skip_v2_check: flags.v2_deprecation.unwrap_or(false),
         console: flags.console.unwrap_or_default(),
-        enable_pprof: flags.enable_pprof() || log_level == LogLevel::Debug,
+        enable_pprof: super::choices::serves_profiles(&flags),
         unsafe_no_fsync: flags.unsafe_no_fsync(),
     })
 }

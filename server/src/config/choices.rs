@@ -113,7 +113,7 @@ impl AutoCompaction {
     }
 }
 
-pub(super) fn parse_log_level(text: &str) -> Result<LogLevel, ConfigError> {
+fn parse_log_level(text: &str) -> Result<LogLevel, ConfigError> {
     match text.to_ascii_lowercase().as_str() {
         "debug" => Ok(LogLevel::Debug),
         "info" | "" => Ok(LogLevel::Info),
@@ -124,6 +124,18 @@ pub(super) fn parse_log_level(text: &str) -> Result<LogLevel, ConfigError> {
             "unknown --log-level {other:?}: expected debug, info, warn, error, panic or fatal"
         ))),
     }
+}
+
+pub(super) fn log_level(flags: &Flags) -> Result<LogLevel, ConfigError> {
+    match flags.debug {
+        Some(true) => Ok(LogLevel::Debug),
+        _ => parse_log_level(&flags.log_level()),
+    }
+}
+
+/// As in etcd, debug logging also enables the profiles.
+pub(super) fn serves_profiles(flags: &Flags) -> bool {
+    flags.enable_pprof() || matches!(log_level(flags), Ok(LogLevel::Debug))
 }
 
 pub(super) fn parse_log_outputs(text: &str) -> Result<Vec<LogOutput>, ConfigError> {

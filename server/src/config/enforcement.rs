@@ -133,8 +133,9 @@ fn is_given(flags: &Flags, name: &str) -> bool {
 
 /// Whether the HTTP URLs may serve more than a metrics URL does.
 fn serves_data_over_http(flags: &Flags) -> bool {
-    let mut optional = ["console", "enable-pprof", "enable-v2"].into_iter();
+    let mut optional = ["console", "enable-v2"].into_iter();
     !flags.is_off("enable-grpc-gateway")
+        || super::choices::serves_profiles(flags)
         || optional.any(|name| flags.is_on(name) && !flags.is_off(name))
 }
 

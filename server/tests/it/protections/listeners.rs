@@ -115,6 +115,8 @@ fn grpc_and_http_each_need_an_https_url() {
             plain_http,
             format!("{no_gateway} --enable-v2"),
             format!("{no_gateway} --console"),
+            format!("{no_gateway} --enable-pprof"),
+            format!("{no_gateway} --log-level=debug"),
         ] {
             refused(&words, "", &["--listen-client-http-urls has no https"]);
         }
