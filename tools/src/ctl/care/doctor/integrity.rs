@@ -121,7 +121,7 @@ fn compare(mut groups: Vec<Vec<String>>, revision: i64, has_quorum: bool) -> Opt
     Some(
         finding
             .step(Remedy::CompareHashes.for_cluster())
-            .step("A Varve member that a quorum disagrees with repairs itself after its next scrub. Otherwise, remove the member and add it again."),
+            .step("Take no backup from a member that differs. Remove it and add it again, unless it repairs itself, which needs a quorum of Varve members."),
     )
 }
 
