@@ -16,6 +16,8 @@ pub type HttpError = (Option<u16>, String);
 pub struct Reply {
     /// The member's clock, from the `Date` header.
     pub date: Option<String>,
+    /// The local time when the request began.
+    pub sent: SystemTime,
     /// The local time when the response arrived.
     pub received: SystemTime,
     pub body: String,
@@ -28,9 +30,11 @@ pub struct Reply {
 impl Reply {
     /// A response of which only the body is known.
     pub fn new(body: String) -> Self {
+        let now = SystemTime::now();
         Self {
             date: None,
-            received: SystemTime::now(),
+            sent: now,
+            received: now,
             body,
             certificates: Vec::new(),
             sender: None,

@@ -180,12 +180,14 @@ impl Http {
         };
         let origin = format!("{scheme}://{authority}").parse()?;
         let socket = is_unix.then(|| address.into());
+        let sent = SystemTime::now();
         let (response, certificates) =
             send_once(origin, socket, self.tls.clone(), request.body(())?).await?;
         let field = |name: &str| response.headers().get(name)?.to_str().ok();
         let reply = Reply {
             sender: Reply::sender_in(field),
             date: field(header::DATE.as_str()).map(str::to_owned),
+            sent,
             received: SystemTime::now(),
             body: String::from_utf8_lossy(response.body()).into_owned(),
             certificates,

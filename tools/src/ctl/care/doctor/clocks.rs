@@ -6,7 +6,7 @@ use varve_survey::Seen;
 
 use super::report::Report;
 
-/// The clocks of HTTP have whole seconds, and an answer takes its time.
+/// The tolerance. An HTTP date has whole seconds, and a server may cache it.
 const CLOCK_SECONDS: u64 = 2;
 
 pub(super) fn judge(seen: &[Seen], report: &mut Report) {
@@ -29,10 +29,10 @@ pub(super) fn judge(seen: &[Seen], report: &mut Report) {
             continue;
         };
         clocks += 1;
-        let off = reply
-            .received
-            .duration_since(date)
-            .unwrap_or_else(|e| e.duration());
+        // The member read its clock at some point between the request and the response.
+        let behind = reply.sent.duration_since(date).unwrap_or_default();
+        let ahead = date.duration_since(reply.received).unwrap_or_default();
+        let off = behind.max(ahead);
         if off > Duration::from_secs(CLOCK_SECONDS) {
             are_right = false;
             let (name, off) = (member.name(), off.as_secs());

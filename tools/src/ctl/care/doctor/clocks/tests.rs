@@ -6,8 +6,8 @@ use varve_survey::Reply;
 
 use super::*;
 
-/// What is found of a member whose answer came at `received` and said `date`.
-fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
+/// The findings for a response that has `date`.
+fn found(date: SystemTime, sent: SystemTime, received: SystemTime) -> Vec<String> {
     let seen = Seen {
         member: Member {
             name: "m1".to_owned(),
@@ -20,6 +20,7 @@ fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
         round_trip: None,
         reply: Ok(Reply {
             date: Some(httpdate::fmt_http_date(date)),
+            sent,
             received,
             body: String::new(),
             certificates: Vec::new(),
@@ -34,13 +35,17 @@ fn found(date: SystemTime, received: SystemTime) -> Vec<String> {
 }
 
 #[test]
-fn a_clock_is_compared_with_the_moment_of_the_answer() {
-    let now = SystemTime::now();
-    let then = now - Duration::from_mins(1);
-    assert_eq!(found(then, then), Vec::<String>::new());
-    let off = found(then, now);
-    assert!(
-        off[0].starts_with("Member m1: clock differs from the local clock by 6"),
-        "{off:?}"
-    );
+fn response_time_is_not_clock_skew() {
+    let sent = SystemTime::UNIX_EPOCH + Duration::from_hours(1);
+    let minute = Duration::from_mins(1);
+    let received = sent + minute;
+    for date in [sent, sent + minute / 2, received] {
+        assert_eq!(found(date, sent, received), Vec::<String>::new());
+    }
+    for date in [sent - minute, received + minute] {
+        assert_eq!(
+            found(date, sent, received),
+            ["Member m1: clock differs from the local clock by 60 s"]
+        );
+    }
 }
