@@ -77,7 +77,7 @@ impl Failure {
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::SignIn => "This cluster requires authentication.",
-            Self::Forged => "Nothing was changed. Go back, reload the page, and try again.",
+            Self::Forged => "Nothing was changed. Go back, reload the page, and try again. Behind a load balancer, the console needs session affinity.",
             Self::Refused(text)
             | Self::Missing(text)
             | Self::Wrong(text)
