@@ -1,6 +1,7 @@
 //! Which URLs may receive the user's credentials.
 use std::time::Duration;
 
+use varve_client::Client;
 use varve_client::proto::etcdserverpb::{Member, ResponseHeader};
 use varve_diagnosis::Metrics;
 use varve_diagnosis::failure::{Cause, Failure};
@@ -32,11 +33,27 @@ impl Survey<'_> {
     /// Decides whether `url` may receive credentials, for requests that change nothing.
     ///
     /// The user's endpoints always may. Another URL may if its server identifies itself as one of the roster's members,
-    /// unless it is a loopback URL of a host that is behind a tunnel, or the members' URLs lead to a twin.
+    /// unless it is a loopback URL of a host that is behind a tunnel, the members' URLs lead to a twin, or the member
+    /// has formed a cluster of its own.
     pub async fn admit(&self, url: &str, roster: &Roster) -> Result<Route, Failure> {
-        Box::pin(self.admission(url, roster)).await.verdict
+        self.admit_with(url, roster, None).await
     }
 
+    /// The verdict for every command. Only a change has a `spare` client: see [`Self::admit_change`].
+    pub(crate) async fn admit_with(
+        &self,
+        url: &str,
+        roster: &Roster,
+        spare: Option<&Client>,
+    ) -> Result<Route, Failure> {
+        let route = Box::pin(self.admission(url, roster)).await.verdict?;
+        if !self.is_endpoint(url) {
+            Box::pin(self.check_leader(&route, roster, spare)).await?;
+        }
+        Ok(route)
+    }
+
+    /// Checks only the server's identity, for a caller that examines the conflicts between servers itself.
     pub(crate) async fn admission(&self, url: &str, roster: &Roster) -> Admission<Route> {
         if self.is_endpoint(url) {
             return Admission {

@@ -1,5 +1,4 @@
 //! The status and the metrics of each member.
-use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use futures_util::future::{join, join_all};
@@ -144,7 +143,6 @@ impl Survey<'_> {
         Box::pin(self.compare_routes(&roster)).await;
         let members = list.members.iter();
         let mut seen = join_all(members.map(|it| self.member(it, &roster, &samples))).await;
-        Box::pin(self.exclude_other_quorums(&mut seen, &roster)).await;
         Box::pin(self.confirm_quorum_loss(&mut seen)).await;
         seen
     }
@@ -284,28 +282,6 @@ impl Survey<'_> {
             None => {
                 let comparison = self.comparison(roster).await;
                 Ok(comparison.is_confirmed && !comparison.has_twin)
-            }
-        }
-    }
-
-    /// Discards the responses of the members that have formed another cluster.
-    async fn exclude_other_quorums(&self, seen: &mut [Seen], roster: &Roster) {
-        let leader = |it: &Seen| {
-            it.status
-                .as_ref()
-                .ok()
-                .map(|it| it.leader)
-                .filter(|&id| id != 0)
-        };
-        if seen.iter().filter_map(leader).collect::<HashSet<_>>().len() < 2 {
-            return;
-        }
-        for seen in seen {
-            if leader(seen).is_some()
-                && let Some(route) = &seen.route
-                && let Err(why) = self.check_leader(route, roster).await
-            {
-                *seen = Sample::failed(&seen.url, why).attribute(&seen.member, roster.cluster_id());
             }
         }
     }

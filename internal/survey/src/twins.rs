@@ -70,10 +70,7 @@ impl Survey<'_> {
         roster: &Roster,
         spare: &Client,
     ) -> Result<Route, Failure> {
-        let route = self.admit(url, roster).await?;
-        if !self.is_endpoint(url) {
-            Box::pin(self.check_leader(&route, roster)).await?;
-        }
+        let route = self.admit_with(url, roster, Some(spare)).await?;
         let check = || Box::pin(self.shares_log(roster, spare));
         if route.is_confirmed() || *roster.shares_log.get_or_init(check).await {
             return Ok(Route::admitted(url, true));

@@ -77,7 +77,9 @@ impl Failure {
     pub(crate) fn text(&self) -> &str {
         match self {
             Self::SignIn => "This cluster requires authentication.",
-            Self::Forged => "Nothing was changed. Go back, reload the page, and try again. Behind a load balancer, the console needs session affinity.",
+            Self::Forged => {
+                "Nothing was changed. Go back, reload the page, and try again. Behind a load balancer, the console needs session affinity."
+            }
             Self::Refused(text)
             | Self::Missing(text)
             | Self::Wrong(text)

@@ -427,7 +427,7 @@ fn members_behind_a_load_balancer_are_examined_at_their_client_urls() {
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs Linux")]
-fn a_member_that_was_forced_into_its_own_cluster_is_not_defragmented() {
+fn a_member_that_was_forced_into_its_own_cluster_is_not_used() {
     let servers = ready_cluster(3);
     let [a, b, c] = [0, 1, 2].map(|seat| servers[seat].to_builder());
     for server in servers {
@@ -442,11 +442,20 @@ fn a_member_that_was_forced_into_its_own_cluster_is_not_defragmented() {
         server.wait_ready(TIMEOUT).unwrap();
     }
 
-    let (ctl, reason) = (at(&servers[..1]), "the same IDs and its own leader");
-    let run = ctl.run(&["defrag", "--cluster"]);
-    assert_eq!(run.out.matches("Finished").count(), 2, "{run:?}");
-    assert!(run.code == Some(1) && run.err.contains(reason), "{run:?}");
-    assert!(run.err.contains(&endpoint(&forced)), "{run:?}");
-    let top = ctl.run(&TOP);
-    assert_eq!(top.out.matches(reason).count(), 1, "{top:?}");
+    let check = |ctl: &Ctl| {
+        let reason = "the same IDs and its own leader";
+        let run = ctl.run(&["defrag", "--cluster"]);
+        assert_eq!(run.out.matches("Finished").count(), 2, "{run:?}");
+        assert!(run.code == Some(1) && run.err.contains(reason), "{run:?}");
+        assert!(run.err.contains(&endpoint(&forced)), "{run:?}");
+        let top = ctl.run(&TOP);
+        assert_eq!(top.out.matches(reason).count(), 1, "{top:?}");
+        let run = ctl.run(&["watchers", "--cluster"]);
+        assert!(run.code == Some(1) && run.err.contains(reason), "{run:?}");
+    };
+    forced.wait_ready(TIMEOUT).unwrap();
+    check(&at(&servers[..1]));
+    Ctl::at(&endpoint(&forced)).enable_auth("app");
+    at(&servers[..1]).enable_auth("app");
+    check(&at(&servers[..1]).user("root"));
 }
