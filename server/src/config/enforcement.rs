@@ -131,12 +131,20 @@ fn is_given(flags: &Flags, name: &str) -> bool {
     flags.is_on(name) && !flags.implied.contains(name)
 }
 
-/// Whether the HTTP URLs may serve more than a metrics URL does.
-fn serves_data_over_http(flags: &Flags) -> bool {
-    let mut optional = ["console", "enable-v2"].into_iter();
-    !flags.is_off("enable-grpc-gateway")
-        || super::choices::serves_profiles(flags)
-        || optional.any(|name| flags.is_on(name) && !flags.is_off(name))
+/// What the HTTP URLs may serve beyond that which a metrics URL does.
+fn data_over_http(flags: &Flags) -> Option<&'static str> {
+    let is_on = |name| flags.is_on(name) && !flags.is_off(name);
+    let services = [
+        (!flags.is_off("enable-grpc-gateway"), "the JSON gateway"),
+        (is_on("enable-v2"), "the v2 API"),
+        (is_on("console"), "the console"),
+        (
+            super::choices::serves_profiles(flags),
+            "the profiles, which debug logging also enables",
+        ),
+    ];
+    let mut services = services.into_iter();
+    services.find_map(|(is_served, name)| is_served.then_some(name))
 }
 
 /// A v2 proxy has no peer listener, and also uses the client settings to connect to the members.
@@ -177,13 +185,18 @@ pub(super) fn check(
     PEERS.check_authentication(flags, &peers, warnings)?;
     CLIENTS.check_encryption(flags, &clients)?;
     PEERS.check_encryption(flags, &peers)?;
-    if !listening.client_http.is_empty() && serves_data_over_http(flags) {
+    if let Some(service) = data_over_http(flags).filter(|_| !listening.client_http.is_empty()) {
         let http = Uses {
             urls: listening.client_http,
             ..clients
         };
-        HTTP_CLIENTS.check_authentication(flags, &http, warnings)?;
-        HTTP_CLIENTS.check_encryption(flags, &http)?;
+        let checked = (HTTP_CLIENTS.check_authentication(flags, &http, warnings))
+            .and_then(|()| HTTP_CLIENTS.check_encryption(flags, &http));
+        checked.map_err(|error| {
+            ConfigError::Invalid(format!(
+                "{error}. To keep TLS on the other URLs only, turn off {service}"
+            ))
+        })?;
     }
     // Its name suggests the certificate that clients see, but a member only dials with it.
     if is_given(flags, DIAL_CERT) && !clients.needs_certificate() {

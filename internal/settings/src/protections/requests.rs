@@ -166,9 +166,13 @@ fn arguments(value: &str) -> Vec<(String, String)> {
     let mut words = value.split_whitespace().peekable();
     let mut arguments = Vec::new();
     while let Some(word) = words.next() {
-        // Go also accepts one dash, but most such words are another program's options.
-        let is_declared = |flag: &&str| flag.split('=').next().and_then(declaration).is_some();
-        let flag = (word.strip_prefix("--")).or_else(|| word.strip_prefix('-').filter(is_declared));
+        // Go also accepts one dash. Without a second hyphen, such a word is more likely another program's option.
+        let is_long = |flag: &&str| {
+            flag.split('=')
+                .next()
+                .is_some_and(|name| name.contains('-'))
+        };
+        let flag = (word.strip_prefix("--")).or_else(|| word.strip_prefix('-').filter(is_long));
         let Some(flag) = flag.filter(|it| it.starts_with(char::is_alphabetic)) else {
             continue;
         };

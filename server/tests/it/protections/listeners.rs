@@ -111,14 +111,18 @@ fn grpc_and_http_each_need_an_https_url() {
         let plain_http = words("https", "http");
         let no_gateway = format!("{plain_http} --enable-grpc-gateway=false");
         accepted(&no_gateway, "");
-        for words in [
-            plain_http,
-            format!("{no_gateway} --enable-v2"),
-            format!("{no_gateway} --console"),
-            format!("{no_gateway} --enable-pprof"),
-            format!("{no_gateway} --log-level=debug"),
+        for (words, service) in [
+            (plain_http, "JSON gateway"),
+            (format!("{no_gateway} --enable-v2"), "v2 API"),
+            (format!("{no_gateway} --console"), "console"),
+            (format!("{no_gateway} --enable-pprof"), "profiles"),
+            (format!("{no_gateway} --log-level=debug"), "debug logging"),
         ] {
-            refused(&words, "", &["--listen-client-http-urls has no https"]);
+            refused(
+                &words,
+                "",
+                &["--listen-client-http-urls has no https", service],
+            );
         }
     }
 }

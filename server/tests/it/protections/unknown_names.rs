@@ -193,7 +193,7 @@ fn the_peers_files_do_not_satisfy_a_name_for_clients() {
 fn a_value_can_ask_for_a_protection() {
     for variable in [
         "ETCD_OPTS=--trusted-ca-file=ca",
-        "ETCD_OPTS=-trusted-ca-file=ca",
+        "ETCD_OPTS=-ca-file=ca",
         "ETCD_OPTS='--ca-file=ca'",
         "ETCD_CLIENT_CA=-----BEGIN",
         "ETCD_CLIENT_CA_DIR=/etc/ssl/certs",
