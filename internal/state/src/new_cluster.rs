@@ -82,26 +82,15 @@ impl Identity {
         cluster_id(self.member_ids())
     }
 
-    /// The ID that `source` has at this member's peer URLs. Returns `None` for a new token, with which the operator
-    /// separates the two clusters. The default is never new, because added members usually run without a token.
-    pub(super) fn former_id(&self, source: &Cluster) -> Option<u64> {
+    /// The IDs by which the cluster of `source` can address this member, which may have moved. There are none for a new
+    /// token, with which the operator separates the two clusters. The default is never new, because added members
+    /// usually run without a token.
+    pub(super) fn former_ids(&self, source: &Cluster) -> Vec<u64> {
         let derive = |it: &Member| member_id(&it.peer_urls, &self.token, None);
         let is_known = |id| source.member(id).is_some() || source.is_removed(id);
         let keeps_token = self.is_usual_token || source.members().map(derive).any(is_known);
-        let former = source.members().find(|it| derive(it) == self.own_id)?;
-        keeps_token.then_some(former.id)
-    }
-
-    /// Whether the member IDs say nothing about the cluster of `source`. With the default token, they depend only on the
-    /// peer URLs, so any cluster that was created at those has them too.
-    pub(super) fn is_unrelated_to(&self, source: &Cluster) -> bool {
-        let is_shared = |old: &Member| {
-            let ids = [old.id, member_id(&old.peer_urls, &self.token, None)];
-            self.members.iter().any(|new| ids.contains(&new.id))
-        };
-        self.token == DEFAULT_TOKEN
-            && source.members().next().is_some()
-            && !source.members().any(is_shared)
+        let ids = source.members().map(|it| it.id);
+        ids.filter(|_| keeps_token).collect()
     }
 
     fn conf_state(&self) -> ConfState {

@@ -51,7 +51,7 @@ pub(crate) struct ForkCheck {
     gate: Mutex<Gate>,
     restores: RestoreCheck,
     recorder: Arc<Recorder>,
-    /// Set if a restore, and not a recovery, created this directory, and the member can recognize its old cluster.
+    /// Set if a restore, and not a recovery, created this directory.
     pub(crate) restored: Option<Founder>,
     /// Whether this start was forced.
     pub(crate) is_forced: bool,

@@ -28,39 +28,37 @@ pub(crate) fn is_from_leader(message: &Message) -> bool {
 }
 
 /// An empty or restored member, whose real cluster can have another cluster ID.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Founder {
     /// Derived from its peer URLs and its token.
     pub(crate) id: u64,
-    /// Its ID before the restore, which differs if it was added at run time.
-    pub(crate) former_id: Option<u64>,
+    /// The IDs in the restore's source. Its own among them differs from `id` if it was added at run time, or has moved.
+    pub(crate) former_ids: Vec<u64>,
 }
 
 impl Founder {
-    /// Returns `None` unless a restore created the cluster `cluster_id` in the directory of the member `id`, and
-    /// a cluster that addresses that ID can be taken for the source's.
+    /// Returns `None` unless a restore created the cluster `cluster_id` in the directory of the member `id`.
     pub(crate) fn restored(fs: &DynFs, dir: &DataDir, cluster_id: u64, id: u64) -> Option<Self> {
-        let is_restore = Provenance::is_restore(fs, dir, cluster_id);
-        (is_restore && !Provenance::has_unrelated_ids(fs, dir)).then(|| Self {
+        Provenance::is_restore(fs, dir, cluster_id).then(|| Self {
             id,
-            former_id: Provenance::former_id(fs, dir),
+            former_ids: Provenance::former_ids(fs, dir),
         })
     }
 
-    pub(crate) fn has_id(self, id: u64) -> bool {
-        id == self.id || Some(id) == self.former_id
+    pub(crate) fn has_id(&self, id: u64) -> bool {
+        id == self.id || self.former_ids.contains(&id)
     }
 
     /// Whether a request from the cluster `from` to the member `to` shows that this member belongs to that cluster.
     ///
     /// A restore changes the cluster ID, and a rejoin changes the member ID.
-    pub(crate) fn is_claimed(self, from: u64, to: Option<u64>) -> bool {
+    pub(crate) fn is_claimed(&self, from: u64, to: Option<u64>) -> bool {
         to.is_some_and(|to| self.has_id(to)) || from == cluster_id([self.id])
     }
 }
 
 /// The member that listens.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Callee {
     pub(crate) cluster_id: u64,
     pub(crate) founder: Option<Founder>,
@@ -120,7 +118,7 @@ impl Callers {
         let message = Message::decode(body).ok();
         let to = id(RAFT_TO).or(message.as_ref().map(|it| it.to));
         let is_own = from == heard.callee.cluster_id
-            || (heard.callee.founder).is_some_and(|founder| founder.is_claimed(from, to));
+            || (heard.callee.founder.as_ref()).is_some_and(|founder| founder.is_claimed(from, to));
         let urls = Url::parse_list(header(PEER_URLS).unwrap_or_default());
         let urls: Vec<_> = urls
             .iter()

@@ -109,7 +109,7 @@ impl PeerHost for MemberHost {
 
     /// A removal does not count here, because the sender can be from a later restore or recovery that revived its ID.
     fn report_foreign(&self, cluster_id: u64, message: &Message) {
-        let restored = self.fork_check.restored;
+        let restored = self.fork_check.restored.as_ref();
         let is_claimed = restored.is_some_and(|it| it.is_claimed(cluster_id, Some(message.to)));
         if !is_claimed || !is_from_leader(message) {
             return;

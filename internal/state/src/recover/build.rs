@@ -286,8 +286,7 @@ impl Chosen<'_> {
             replaced_members: self.survey.own_members().cloned(),
             served_revision: served_revision.max(self.survey.own_end().revisions.0),
             is_restore: new.is_restore(),
-            former_id: source_members.and_then(|it| new.identity.former_id(it)),
-            has_unrelated_ids: source_members.is_some_and(|it| new.identity.is_unrelated_to(it)),
+            former_ids: source_members.map_or_default(|it| new.identity.former_ids(it)),
         };
         let path = staged.provenance();
         let written = durable::write_file(&**fs, &path, to_json(&recovery).as_bytes(), 0o600);

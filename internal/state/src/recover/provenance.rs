@@ -45,12 +45,9 @@ pub(super) struct Recovery {
     /// Whether the cluster ID is derived, so that other clusters can have it too.
     #[serde(default)]
     pub(super) is_restore: bool,
-    /// The member's ID in the source, unless the token is new.
+    /// The member IDs in the source, unless the token is new.
     #[serde(default)]
-    pub(super) former_id: Option<u64>,
-    /// Whether the token is the default, and the source has none of the members.
-    #[serde(default)]
-    pub(super) has_unrelated_ids: bool,
+    pub(super) former_ids: Vec<u64>,
 }
 
 impl Provenance {
@@ -66,15 +63,10 @@ impl Provenance {
         found.is_some_and(|it| it.is_restore && it.provenance.cluster_id == cluster_id)
     }
 
-    /// The ID that this directory's member had in the data that it was made from, unless the token is new.
-    pub fn former_id(fs: &DynFs, dir: &DataDir) -> Option<u64> {
-        Recovery::read(fs, dir).found()?.former_id
-    }
-
-    /// Whether nothing links the member IDs in this directory to the data that it was made from.
-    pub fn has_unrelated_ids(fs: &DynFs, dir: &DataDir) -> bool {
+    /// The member IDs in the data that this directory was made from, unless the token is new.
+    pub fn former_ids(fs: &DynFs, dir: &DataDir) -> Vec<u64> {
         let found = Recovery::read(fs, dir).found();
-        found.is_some_and(|it| it.has_unrelated_ids)
+        found.map_or_default(|it| it.former_ids)
     }
 }
 

@@ -82,7 +82,7 @@ impl Repair<'_> {
         let founder = if local.has_no_data() {
             self.founder_id().map(|id| Founder {
                 id,
-                former_id: None,
+                former_ids: Vec::new(),
             })
         } else {
             (found.member_id())
@@ -103,7 +103,7 @@ impl Repair<'_> {
         let Some(listening) = &mut case.listening else {
             return false;
         };
-        let mut heard = network.listen(listening.callee);
+        let mut heard = network.listen(listening.callee.clone());
         if !std::mem::replace(&mut listening.has_begun, true) {
             return true;
         }
@@ -118,7 +118,7 @@ impl Repair<'_> {
         if waited.saturating_sub(*listening.since.get_or_insert(waited)) < timeout {
             return true;
         }
-        if let Some(founder) = listening.callee.founder {
+        if let Some(founder) = &listening.callee.founder {
             recognize_strangers(&mut heard, founder, network);
             has_leader = !heard.leaders.is_empty();
         }
@@ -165,7 +165,7 @@ impl Repair<'_> {
 }
 
 /// Adds the callers whose cluster has given `founder` another ID at the same URLs.
-fn recognize_strangers(heard: &mut Heard, founder: Founder, network: &dyn Network) {
+fn recognize_strangers(heard: &mut Heard, founder: &Founder, network: &dyn Network) {
     let strangers = std::mem::take(&mut heard.strangers);
     let urls: Vec<_> = strangers.keys().cloned().collect();
     for ((urls, leader), response) in strangers.into_iter().zip(network.ask(&urls, 0)) {

@@ -190,27 +190,17 @@ fn an_added_member_that_is_restored_alone_recognizes_its_cluster_unless_the_toke
     group.start(2, &[2], "new");
     assert_stops(&mut group, "is still running");
 
+    // The restore has the default name and peer URL, but the member still listens at its own.
+    wipe(&mut group, 2);
+    let args = ["snapshot", "restore", backup.to_str().unwrap()];
+    assert!(utl(&args, &group.seats[2].data_dir));
+    std::fs::write(group.seats[2].log(), "").unwrap();
+    group.start(2, &[2], "new");
+    assert_stops(&mut group, "unrelated");
+
     restore(&mut group, &[&file, "--initial-cluster-token=other"]);
     group.start(2, &[2], "new");
     assert_eq!(value(&group, 2, "account"), VALUE);
-}
-
-#[test]
-fn a_restored_member_ignores_an_unrelated_cluster_that_lists_its_address() {
-    let mut group = cluster(1, &FLAGS);
-    let backup = save(&group);
-    let others = [(); 3].map(|()| group.add_seat(binary()));
-    for seat in others {
-        group.seats[seat].flags = vec!["--initial-cluster-token=etcd-cluster".to_owned()];
-    }
-    let [first, second, stale] = others;
-    for seat in [first, second] {
-        group.start(seat, &others, "new");
-    }
-    group.ctl_at_last(&[first], &["put", "account", "unrelated"]);
-    restore_alone(&group, stale, &backup, &[]);
-    group.start(stale, &[stale], "new");
-    assert_eq!(value(&group, stale, "account"), VALUE);
 }
 
 #[test]
