@@ -68,7 +68,7 @@ impl SourceFailure {
 }
 
 /// A wait for requests from the cluster of `callee`.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Listening {
     pub(super) callee: Callee,
     pub(super) has_begun: bool,
